@@ -1,7 +1,7 @@
 //! Counts elections and silent voters, and times commands, for the metrics.
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use thalweg_core::NodeId;
 use thalweg_core::metadata::election_count::Elections;
 use thalweg_runtime::observe::Histogram;
@@ -31,12 +31,12 @@ impl Counters {
 
     /// Stores which voters do not answer; `None` while that is not known.
     pub fn silent_voters(&self, silent: Option<Vec<NodeId>>) {
-        *self.silent.lock().unwrap_or_else(PoisonError::into_inner) = silent;
+        *self.silent.lock() = silent;
     }
 
     /// Whether the voter did not answer in the last check. `None` while that is not known.
     pub fn is_silent(&self, voter: NodeId) -> Option<bool> {
-        let silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        let silent = self.silent.lock();
         silent.as_ref().map(|silent| silent.contains(&voter))
     }
 }

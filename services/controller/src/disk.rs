@@ -2,8 +2,9 @@
 //! store, so commands must be refused before that.
 
 use crate::reserve::Reserve;
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::metadata::Command;
@@ -84,7 +85,7 @@ impl Disk {
     }
 
     fn space(&self, now: Instant) -> Option<Space> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         match *known {
             Some((at, space)) if now.saturating_duration_since(at) < CACHE_TIME => space,
             _ => known.insert((now, (self.probe)())).1,

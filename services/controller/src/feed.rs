@@ -1,8 +1,8 @@
 //! Keeps the latest committed commands, so that watchers receive changes instead of the whole image.
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use thalweg_core::MetadataVersion;
 use tokio::sync::watch;
 
@@ -37,7 +37,7 @@ impl Feed {
 
     /// Adds a committed command.
     pub fn push(&self, version: MetadataVersion, command: Bytes) {
-        let mut kept = self.lock();
+        let mut kept = self.kept.lock();
         kept.bytes += command.len();
         kept.commands.push_back((version, command));
         while kept.commands.len() > MAX_COMMANDS || kept.bytes > MAX_BYTES {
@@ -51,13 +51,13 @@ impl Feed {
 
     /// Drops all commands, because the whole image was replaced.
     pub fn reset(&self, version: MetadataVersion) {
-        *self.lock() = Kept { from: version, ..Kept::default() };
+        *self.kept.lock() = Kept { from: version, ..Kept::default() };
         self.version.send_replace(version);
     }
 
     /// The commands after `version`, at most [`MAX_PAGE`]. `None` if some of them are no longer kept.
     pub fn since(&self, version: MetadataVersion) -> Option<Vec<(MetadataVersion, Bytes)>> {
-        let kept = self.lock();
+        let kept = self.kept.lock();
         if version < kept.from {
             return None;
         }
@@ -68,10 +68,6 @@ impl Feed {
     /// The version of the latest command.
     pub fn version(&self) -> watch::Receiver<MetadataVersion> {
         self.version.subscribe()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use crate::config::Voter;
 use crate::state_machine::Published;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::NodeId;
 use thalweg_core::metadata::limits::MAX_CONTROLLERS;
 use thalweg_core::metadata::{Endpoint, FeatureLevels};
@@ -80,7 +81,7 @@ impl Peers {
         knows_cluster: bool,
         levels: FeatureLevels,
     ) -> InboundStream {
-        let mut heard = self.heard();
+        let mut heard = self.heard.lock();
         let full = heard.len() >= MAX_CONTROLLERS && !heard.contains_key(&id);
         if full || id == self.node_id {
             return InboundStream { peers: Arc::clone(self), id: None };
@@ -101,7 +102,7 @@ impl Peers {
 
     fn stream_ended(&self, id: NodeId) {
         let level = self.published.image().feature_level();
-        let mut heard = self.heard();
+        let mut heard = self.heard.lock();
         let Some(heard) = heard.get_mut(&id) else { return };
         heard.streams = heard.streams.saturating_sub(1);
         // Keep levels that make the controller incompatible until it reports others. This does no harm and
@@ -125,7 +126,7 @@ impl Peers {
         if id == self.node_id {
             return Some(self.own.clone());
         }
-        self.heard().get(&id).filter(|heard| heard.knows_cluster).map(|heard| heard.endpoint.clone())
+        self.heard.lock().get(&id).filter(|heard| heard.knows_cluster).map(|heard| heard.endpoint.clone())
     }
 
     /// The feature levels that a controller supports. `None` if it never connected, or disconnected since.
@@ -133,13 +134,13 @@ impl Peers {
         if id == self.node_id {
             return Some(FeatureLevels::SUPPORTED);
         }
-        self.heard().get(&id).and_then(|heard| heard.levels)
+        self.heard.lock().get(&id).and_then(|heard| heard.levels)
     }
 
     /// Whether a controller has an open stream to this one. If its process dies, the stream ends at once. If
     /// it is frozen or cut off, the stream stays open for a while.
     pub fn is_connected(&self, id: NodeId) -> bool {
-        self.heard().get(&id).is_some_and(|heard| heard.streams > 0)
+        self.heard.lock().get(&id).is_some_and(|heard| heard.streams > 0)
     }
 
     /// Whether the metadata names the controller. A voter in the metadata has known its cluster. If it does
@@ -153,7 +154,7 @@ impl Peers {
     pub fn candidates(&self, id: NodeId) -> Vec<Endpoint> {
         let image = self.published.image();
         let noted = image.controllers().find(|(known, _)| *known == id).map(|(_, endpoint)| endpoint.clone());
-        let heard = self.heard().get(&id).map(|heard| heard.endpoint.clone());
+        let heard = self.heard.lock().get(&id).map(|heard| heard.endpoint.clone());
         let mut found: Vec<Endpoint> = Vec::new();
         for endpoint in [noted, self.listed.get(&id).cloned(), heard].into_iter().flatten() {
             if !found.contains(&endpoint) {
@@ -169,10 +170,6 @@ impl Peers {
             return Some(self.own.clone());
         }
         self.candidates(id).into_iter().next()
-    }
-
-    fn heard(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerInfo>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -218,6 +215,6 @@ mod tests {
         for id in 10..100 {
             peers.record_hello(NodeId(id), at("d:1"), true, ours);
         }
-        assert!(peers.heard().len() <= MAX_CONTROLLERS);
+        assert!(peers.heard.lock().len() <= MAX_CONTROLLERS);
     }
 }

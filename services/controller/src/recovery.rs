@@ -15,11 +15,12 @@ mod report;
 
 use crate::config::PROPOSE_TIMEOUT;
 use crate::quorum::{Quorum, no_leader};
+use parking_lot::Mutex;
 use plan::{choose_leaders, plan_restore};
 use report::{Report, SetAsideTopic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::SET_ASIDE_ACCESS;
 use thalweg_core::metadata::command::{
@@ -96,7 +97,7 @@ impl Recoveries {
 
     /// Drops all reports, because a leadership begins or has ended.
     pub fn clear(&self) {
-        *self.lock() = Received::new();
+        *self.received.lock() = Received::new();
     }
 
     /// Stores a broker's report and does what has become possible with it: start a recovery, or elect
@@ -135,7 +136,7 @@ impl Recoveries {
             version = self.begin(id, outdated).await?;
         }
         let delete_set_aside = {
-            let mut received = self.lock();
+            let mut received = self.received.lock();
             let wanted = report.set_aside.iter().map(|topic| topic.id);
             let wanted: Vec<_> = wanted.filter(|id| received.deletions.contains(id)).collect();
             received.reports.insert(id, report);
@@ -202,7 +203,7 @@ impl Recoveries {
         }
         let (elected, waiting) = choose_leaders(
             &image,
-            &self.lock().reports,
+            &self.received.lock().reports,
             |_, partition| partition.replicas.contains(&broker),
             false,
         );
@@ -227,7 +228,7 @@ impl Recoveries {
             return Ok(Vec::new());
         }
         let is_named = |at: &TopicPartition| named.is_empty() || named.contains(at);
-        let (elected, _) = choose_leaders(&image, &self.lock().reports, |at, _| is_named(at), true);
+        let (elected, _) = choose_leaders(&image, &self.received.lock().reports, |at, _| is_named(at), true);
         Ok(self.propose_leaders(elected).await?.1)
     }
 
@@ -252,7 +253,7 @@ impl Recoveries {
     pub async fn list(&self) -> Result<v1::ListSetAsideResponse, ApiError> {
         let image = self.quorum.current_image().await?;
         self.wait_for_reports(|received| !received.set_aside(&image).is_empty()).await;
-        let received = self.lock();
+        let received = self.received.lock();
         let mut data = Vec::new();
         for (id, topics) in received.set_aside(&image) {
             for (broker, topic) in topics {
@@ -301,7 +302,7 @@ impl Recoveries {
         let image = self.quorum.current_image().await?;
         let planned = {
             let wanted = self.find(&image, &topics).await?;
-            let received = self.lock();
+            let received = self.received.lock();
             let all = received.set_aside(&image);
             // If several topics had the same name, restore the latest.
             let mut newest: BTreeMap<&TopicName, (MetadataVersion, TopicId)> = BTreeMap::new();
@@ -340,11 +341,11 @@ impl Recoveries {
     }
 
     async fn propose_topic(&self, topic: RestoreTopic) -> Result<(MetadataVersion, u32), ApiError> {
-        let skipped = if self.lock().has_skipped_ids { 0 } else { skip_producer_ids() };
+        let skipped = if self.received.lock().has_skipped_ids { 0 } else { skip_producer_ids() };
         let topic = RestoreTopic { skip_producer_ids: skipped, ..topic };
         let (name, partitions) = (topic.name.clone(), topic.replicas.len());
         let (version, _) = self.quorum.propose(&Command::Recovery(Recovery::Restore(topic))).await?;
-        self.lock().has_skipped_ids = true;
+        self.received.lock().has_skipped_ids = true;
         tracing::info!(topic = %name, partitions, "topic restored from data that brokers had set aside");
         Ok((version, u32::try_from(partitions).unwrap_or(u32::MAX)))
     }
@@ -369,16 +370,16 @@ impl Recoveries {
             holders.map(|(_, topic)| topic.partitions.len()).sum::<usize>()
         };
         let folders = {
-            let mut received = self.lock();
+            let mut received = self.received.lock();
             received.deletions.extend(&wanted);
             left(&received)
         };
         tracing::warn!(topics = ?request.topics, folders, "a user deletes data that was set aside");
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        while left(&self.lock()) > 0 && Instant::now() < deadline {
+        while left(&self.received.lock()) > 0 && Instant::now() < deadline {
             sleep(CHECK_INTERVAL).await;
         }
-        let mut received = self.lock();
+        let mut received = self.received.lock();
         received.deletions.retain(|id| !wanted.contains(id));
         match left(&received) {
             0 => Ok(v1::DeleteSetAsideResponse { deleted: u32::try_from(folders).unwrap_or(u32::MAX) }),
@@ -403,7 +404,7 @@ impl Recoveries {
         image: &MetadataImage,
         name: &str,
     ) -> Option<Result<RestoreTopic, ApiError>> {
-        let received = self.lock();
+        let received = self.received.lock();
         let all = received.set_aside(image);
         // A broker may have stopped before it saved metadata with the topic. A new one must not replace its data.
         let is_internal = |topic: &SetAsideTopic| {
@@ -441,7 +442,7 @@ impl Recoveries {
             Ok(all().filter(meant).map(|topic| topic.id).collect())
         };
         self.wait_for_reports(|received| find(received).is_ok_and(|found| !found.is_empty())).await;
-        find(&self.lock()).map_err(|name| {
+        find(&self.received.lock()).map_err(|name| {
             let message = format!("no broker that is alive has set data of topic \"{name}\" aside");
             ApiError::new(ErrorCode::UnknownTopic, message).with_field("topics")
         })
@@ -450,14 +451,9 @@ impl Recoveries {
     /// Waits until `is_enough` returns true, or until brokers have had enough time to report.
     async fn wait_for_reports(&self, is_enough: impl Fn(&Received) -> bool) {
         let is_done = |received: &Received| received.since.elapsed() >= REPORT_WAIT || is_enough(received);
-        while !is_done(&self.lock()) {
+        while !is_done(&self.received.lock()) {
             sleep(CHECK_INTERVAL).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Received> {
-        // No code panics halfway through a change, so the data is consistent even if the lock is poisoned.
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,8 @@
 //! What brokers report about themselves with their heartbeats.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::limits::MAX_BROKERS;
 use thalweg_core::metadata::successors::{BrokerReport, BrokerReports};
@@ -23,7 +24,7 @@ impl Reports {
             has_full_disk: report.has_full_disk,
             unreachable: unreachable.copied().map(BrokerId).collect(),
         };
-        let before = self.lock().insert(id, (epoch, report.clone()));
+        let before = self.latest.lock().insert(id, (epoch, report.clone()));
         let before = before.map(|(_, before)| before).unwrap_or_default();
         if before != report {
             tracing::info!(broker = %id, full_disk = report.has_full_disk, unreachable = ?report.unreachable, "a broker reports");
@@ -36,19 +37,14 @@ impl Reports {
         let is_current = |id: BrokerId, epoch: BrokerEpoch| {
             image.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced)
         };
-        let latest = self.lock();
+        let latest = self.latest.lock();
         let current = latest.iter().filter(|(id, (epoch, _))| is_current(**id, *epoch));
         current.map(|(id, (_, report))| (*id, report.clone())).collect()
     }
 
     /// Drops all reports, because this controller does not lead.
     pub fn clear(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, (BrokerEpoch, BrokerReport)>> {
-        // Each change is a single map operation, so the map is consistent even if the lock is poisoned.
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock().clear();
     }
 }
 

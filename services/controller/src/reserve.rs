@@ -4,13 +4,14 @@
 //! A Raft node ends if it cannot write to its store. If other processes fill the same disk, as brokers do in
 //! `thalweg dev`, refusing commands is not enough to prevent that.
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::FallocateFlags;
 use std::fmt;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::ClusterId;
 use thalweg_raft::{Identity, LogEntry, RaftStore, Snapshot, StoreError, Summary, WriteBatch};
 
@@ -115,8 +116,7 @@ impl Reserve {
     }
 
     fn lock(&self) -> Option<MutexGuard<'_, Held>> {
-        // After a panic the two fields may differ. This only wastes some space.
-        self.held.as_ref().map(|held| held.lock().unwrap_or_else(PoisonError::into_inner))
+        self.held.as_ref().map(|held| held.lock())
     }
 }
 

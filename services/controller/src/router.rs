@@ -3,9 +3,10 @@
 use crate::config::PROPOSE_TIMEOUT;
 use crate::peers::Peers;
 use crate::quorum::{Quorum, no_leader};
+use parking_lot::Mutex;
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::{ErrorCode, NodeId};
@@ -139,7 +140,7 @@ impl Router {
                     shared.failures.store(0, Ordering::Relaxed);
                 } else if failure != CallFailure::TimedOut {
                     shared.failures.fetch_add(1, Ordering::Relaxed);
-                    *shared.leader.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                    *shared.leader.lock() = None;
                 }
                 Err(failure.error(&status).to_status())
             }
@@ -155,7 +156,7 @@ impl Router {
             let message = format!("the address of controller {leader}, which leads, is not known; try again");
             ApiError::new(ErrorCode::ControllerNotAvailable, message)
         })?;
-        let mut kept = shared.leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = shared.leader.lock();
         if let Some((id, address, channel)) = &*kept
             && *id == leader
             && *address == endpoint

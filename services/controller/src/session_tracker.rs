@@ -3,8 +3,9 @@
 use crate::process_kind::{Incarnation, ProcessKind};
 use crate::quorum::{ProposeResult, Quorum};
 use crate::sessions::{SessionTimeouts, Sessions};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::metadata::FeatureLevels;
 use thalweg_proto::ApiError;
 use thalweg_proto::features::levels;
@@ -59,26 +60,26 @@ impl<K: ProcessKind> SessionTracker<K> {
         level: u16,
     ) -> Result<(), ApiError> {
         let supported = levels(reported)?;
-        self.levels.lock().unwrap_or_else(PoisonError::into_inner).insert(id, (epoch, supported));
+        self.levels.lock().insert(id, (epoch, supported));
         supported.admit(&format!("{} {id}", K::NAME), level)?;
-        self.lock().touch((id, epoch), Instant::now());
+        self.sessions.lock().touch((id, epoch), Instant::now());
         Ok(())
     }
 
     /// The feature levels that a process supports, if a heartbeat has told them.
     pub fn levels(&self, (id, epoch): Incarnation<K>) -> Option<FeatureLevels> {
-        let levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
+        let levels = self.levels.lock();
         levels.get(&id).filter(|(of, _)| *of == epoch).map(|(_, levels)| *levels)
     }
 
     /// A process has opened a session stream.
     pub fn opened(&self, who: Incarnation<K>) {
-        self.lock().opened(who);
+        self.sessions.lock().opened(who);
     }
 
     /// A session stream has ended. `broke`: the other side ended it without saying that it stops.
     pub fn closed(&self, who: Incarnation<K>, broke: bool) {
-        if self.lock().closed(who, broke, Instant::now()) {
+        if self.sessions.lock().closed(who, broke, Instant::now()) {
             tracing::info!(kind = K::NAME, id = %who.0, epoch = %who.1, "session broke");
             self.broke.notify_one();
         }
@@ -91,27 +92,23 @@ impl<K: ProcessKind> SessionTracker<K> {
 
     /// Drops all sessions, because this controller does not lead.
     pub fn clear(&self) {
-        self.lock().clear();
-        self.levels.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.sessions.lock().clear();
+        self.levels.lock().clear();
     }
 
     /// When the next grace period after a broken stream ends.
     pub fn next_grace(&self, timeouts: SessionTimeouts) -> Option<Instant> {
-        self.lock().next_grace(timeouts)
+        self.sessions.lock().next_grace(timeouts)
     }
 
     /// The processes that are not fenced and whose session has expired.
     pub fn expired(&self, timeouts: SessionTimeouts, now: Instant) -> Vec<Incarnation<K>> {
         let image = self.quorum.published().image();
-        self.lock().expired(K::alive(&image), timeouts, now)
+        self.sessions.lock().expired(K::alive(&image), timeouts, now)
     }
 
     /// Fences a process.
     pub async fn fence(&self, who: Incarnation<K>) -> ProposeResult {
         self.quorum.propose(&K::fencing(who)).await
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Sessions<K>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

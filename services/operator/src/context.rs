@@ -6,8 +6,9 @@ use crate::thalweg::{CallError, Connect};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::Action;
 use kube::{Client, Resource, ResourceExt};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use tokio::time::{Instant, timeout};
@@ -146,7 +147,7 @@ impl<C: Connect> Context<C> {
         let outcome = result.as_ref().map_or(Outcome::Failed, |done| done.outcome);
         self.metrics.reconciled(&kind, &resource, outcome, begun.elapsed());
         let done = result?;
-        self.failures().remove(&resource);
+        self.failures.lock().remove(&resource);
         if done.requeue_after.is_none() {
             // The resource is being deleted, and no further reconciliation will come.
             self.metrics.forget(&kind, &resource);
@@ -156,7 +157,7 @@ impl<C: Connect> Context<C> {
 
     /// Removes everything about a deleted resource.
     pub(crate) fn forget<K: Resource<DynamicType = ()>>(&self, uid: &str) {
-        self.failures().remove(uid);
+        self.failures.lock().remove(uid);
         self.metrics.forget(&K::kind(&()), uid);
     }
 
@@ -173,7 +174,7 @@ impl<C: Connect> Context<C> {
             return Action::requeue(FIRST_PAUSE);
         }
         let failures = {
-            let mut failures = self.failures();
+            let mut failures = self.failures.lock();
             let failures = failures.entry(object.uid().unwrap_or_default()).or_insert(0);
             *failures = failures.saturating_add(1);
             *failures
@@ -181,11 +182,6 @@ impl<C: Connect> Context<C> {
         let pause = pause(failures);
         tracing::warn!(%kind, namespace, name, %error, failures, ?pause, "reconciliation failed");
         Action::requeue(pause)
-    }
-
-    fn failures(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, u32>> {
-        // Each change is a single map operation, so the map is consistent even if the lock is poisoned.
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The operator's metrics.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_runtime::observe::{Family, Histogram, Samples, Source};
 
@@ -81,13 +81,13 @@ impl Metrics {
         let Some(of) = self.of(kind) else { return };
         of.reconciles[outcome as usize].fetch_add(1, Ordering::Relaxed);
         of.duration.record(took);
-        of.last.lock().unwrap_or_else(PoisonError::into_inner).insert(resource.to_owned(), outcome);
+        of.last.lock().insert(resource.to_owned(), outcome);
     }
 
     /// Removes a deleted resource.
     pub(crate) fn forget(&self, kind: &str, resource: &str) {
         if let Some(of) = self.of(kind) {
-            of.last.lock().unwrap_or_else(PoisonError::into_inner).remove(resource);
+            of.last.lock().remove(resource);
         }
     }
 
@@ -101,7 +101,7 @@ impl Source for Metrics {
         samples.count(&LEADS, &[], self.leads.load(Ordering::Relaxed).into());
         for (kind, of) in KINDS.iter().zip(&self.kinds) {
             let mut now = [0; Outcome::ALL.len()];
-            for outcome in of.last.lock().unwrap_or_else(PoisonError::into_inner).values() {
+            for outcome in of.last.lock().values() {
                 now[*outcome as usize] += 1;
             }
             for outcome in Outcome::ALL {

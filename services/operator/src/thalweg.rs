@@ -1,8 +1,8 @@
 //! The operator's interface to Thalweg clusters, and its implementation with the SDK. Tests replace it.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_client::{Admin, Client, ClientConfig, ClientError, NewTopic, Tls, Token, proto};
 use thalweg_core::ErrorCode;
@@ -211,18 +211,13 @@ impl SdkConnect {
     pub fn new(tls: Option<Tls>, token: Option<Token>) -> SdkConnect {
         SdkConnect { tls, token, ..SdkConnect::default() }
     }
-
-    fn links(&self) -> std::sync::MutexGuard<'_, BTreeMap<Vec<String>, SdkLink>> {
-        // Each change is a single map operation, so the map is consistent even if the lock is poisoned.
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Connect for SdkConnect {
     type Link = SdkLink;
 
     async fn connect(&self, bootstrap: &[String]) -> Result<SdkLink, CallError> {
-        if let Some(link) = self.links().get(bootstrap) {
+        if let Some(link) = self.links.lock().get(bootstrap) {
             return Ok(link.clone());
         }
         let mut config = ClientConfig::new(bootstrap.iter().cloned());
@@ -232,7 +227,7 @@ impl Connect for SdkConnect {
         config.token = self.token.clone();
         config.request_timeout = REQUEST_TIMEOUT;
         let link = SdkLink { admin: Client::connect(config).await?.admin() };
-        let mut links = self.links();
+        let mut links = self.links.lock();
         if links.len() >= MAX_LINKS {
             links.pop_first();
         }
@@ -241,7 +236,7 @@ impl Connect for SdkConnect {
     }
 
     fn forget(&self, bootstrap: &[String]) {
-        self.links().remove(bootstrap);
+        self.links.lock().remove(bootstrap);
     }
 }
 

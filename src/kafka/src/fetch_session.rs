@@ -3,7 +3,7 @@
 //! A connection has at most one session, which ends with it. Clients begin a new one after a broken connection.
 
 use crate::codes;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use thalweg_core::stored_read::SessionStep;
 
 /// The epoch with which a request asks for a new session.
@@ -24,14 +24,9 @@ struct Open {
 }
 
 impl FetchSession {
-    fn open(&self) -> MutexGuard<'_, Option<Open>> {
-        // The value is only replaced as a whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What a request with this session id and epoch does, or the error code.
     pub(crate) fn step(&self, id: i32, epoch: i32, by_id: bool) -> Result<SessionStep, i16> {
-        match (epoch, self.open().filter(|open| open.id == id)) {
+        match (epoch, self.0.lock().filter(|open| open.id == id)) {
             (FIRST_EPOCH, _) => Ok(SessionStep::Begin),
             (NO_EPOCH, Some(_)) => Ok(SessionStep::End),
             (NO_EPOCH, None) => Ok(SessionStep::Without),
@@ -51,7 +46,7 @@ impl FetchSession {
         by_id: bool,
         random: impl Fn() -> u128,
     ) -> i32 {
-        let mut open = self.open();
+        let mut open = self.0.lock();
         *open = match step {
             SessionStep::Without => return 0,
             _ if !has_session => None,

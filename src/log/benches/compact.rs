@@ -7,9 +7,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a bench that cannot go on shall stop, as a test does")]
 
+use parking_lot::{Condvar, Mutex};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
 use thalweg_core::compression::Compression;
@@ -68,7 +69,7 @@ struct Flushed {
 
 impl FlushListener for Flushed {
     fn flushed(&self, up_to: Offset) {
-        *self.to.lock().unwrap() = up_to;
+        *self.to.lock() = up_to;
         self.bell.notify_all();
     }
 
@@ -84,9 +85,9 @@ impl Flushed {
     }
 
     fn wait(&self, to: Offset) {
-        let mut at = self.to.lock().unwrap();
+        let mut at = self.to.lock();
         while *at < to {
-            at = self.bell.wait(at).unwrap();
+            self.bell.wait(&mut at);
         }
     }
 }

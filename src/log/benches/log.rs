@@ -7,10 +7,11 @@
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use parking_lot::{Condvar, Mutex};
 use std::hint::black_box;
 use std::io::IoSlice;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
 use thalweg_core::compression::Compression;
@@ -137,7 +138,7 @@ struct Acks {
 
 impl FlushListener for Acks {
     fn flushed(&self, up_to: Offset) {
-        *self.flushed.lock().unwrap() = up_to.get();
+        *self.flushed.lock() = up_to.get();
         self.moved.notify_one();
     }
 
@@ -179,10 +180,10 @@ fn grouped_fsync(c: &mut Criterion) {
     group.bench_function("log", |b| {
         b.iter_custom(|appends| {
             log.truncate_fully_and_start_at(Offset::ZERO, LeaderEpoch(0)).unwrap();
-            *acks.flushed.lock().unwrap() = 0;
+            *acks.flushed.lock() = 0;
             let wait = |up_to: i64| {
-                let flushed = acks.flushed.lock().unwrap();
-                drop(acks.moved.wait_while(flushed, |flushed| *flushed < up_to).unwrap());
+                let mut flushed = acks.flushed.lock();
+                acks.moved.wait_while(&mut flushed, |flushed| *flushed < up_to);
             };
             let start = Instant::now();
             for i in 1..=appends as i64 {

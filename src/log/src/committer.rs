@@ -18,11 +18,12 @@
 use crate::journal::Frame;
 use crate::log::{JournalAttempt, JournaledLog, Log};
 use crate::volume::Volume;
+use parking_lot::{Condvar, Mutex};
 use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Instant;
 use thalweg_core::Offset;
@@ -76,13 +77,9 @@ struct QueueState {
 }
 
 impl CommitQueue {
-    fn lock(&self) -> std::sync::MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a log. The caller makes sure that the log is not in the queue.
     pub fn push(&self, log: Arc<Log>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let was_empty = state.logs.is_empty();
         state.logs.push(log);
         drop(state);
@@ -97,7 +94,7 @@ impl CommitQueue {
 
     /// Wakes the committer to sync logs that keep the journal from reusing a half.
     pub fn wake(&self) {
-        self.lock().has_other_work = true;
+        self.state.lock().has_other_work = true;
         if let Some(callback) = self.callback.get() {
             callback();
         }
@@ -106,16 +103,16 @@ impl CommitQueue {
 
     /// The number of waiting logs.
     pub fn len(&self) -> usize {
-        self.lock().logs.len()
+        self.state.lock().logs.len()
     }
 
     fn close(&self) {
-        self.lock().closed = true;
+        self.state.lock().closed = true;
         self.wake.notify_all();
     }
 
     fn take(&self) -> Vec<Arc<Log>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.has_other_work = false;
         std::mem::take(&mut state.logs)
     }
@@ -123,9 +120,9 @@ impl CommitQueue {
     /// Waits for logs. Returns an empty list after [`CommitQueue::wake`]. Returns `None` when the queue is
     /// closed and empty.
     fn wait(&self) -> Option<Vec<Arc<Log>>> {
-        let state = self.lock();
+        let mut state = self.state.lock();
         let idle = |state: &mut QueueState| state.logs.is_empty() && !state.closed && !state.has_other_work;
-        let mut state = self.wake.wait_while(state, idle).unwrap_or_else(PoisonError::into_inner);
+        self.wake.wait_while(&mut state, idle);
         let logs = std::mem::take(&mut state.logs);
         let goes_on = !logs.is_empty() || !state.closed;
         state.has_other_work = false;
@@ -376,7 +373,7 @@ fn flush(volume: &Volume, round: &Round) {
             let _ = log.flush_queued(must);
         }
     };
-    // Continuing after a panic is safe: all locks ignore poison, and a failed directory accepts no writes.
+    // Continuing after a panic is safe: the locks stay usable, and a failed directory accepts no writes.
     if catch_unwind(AssertUnwindSafe(work)).is_err() {
         volume.fail(&"the committer panicked");
     }

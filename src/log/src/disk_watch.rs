@@ -5,8 +5,8 @@
 //! must not stay the leader. A shortage of space or of file handles does not count here.
 
 use crate::error::StorageError;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The time between two calls of [`LogManager::check_disks`](crate::LogManager::check_disks). Time is
@@ -54,13 +54,13 @@ impl DiskWatch {
     /// Counts the error of a write, if it shows a broken disk or folder.
     pub fn note(&self, err: &StorageError) {
         if err.is_broken_disk() {
-            self.state().new_error = Some(err.to_string());
+            self.state.lock().new_error = Some(err.to_string());
         }
     }
 
     /// Notes a failure that only a restart can repair.
     pub fn note_final(&self, reason: String) {
-        self.state().final_reason = Some(reason);
+        self.state.lock().final_reason = Some(reason);
     }
 
     /// Notes that a sync begins.
@@ -71,7 +71,7 @@ impl DiskWatch {
 
     /// Returns the reason if the disk has failed.
     pub fn check(&self) -> Option<String> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let ended = self.ended_syncs.load(Ordering::Acquire);
         let is_syncing = self.begun_syncs.load(Ordering::Acquire) > ended;
         state
@@ -79,11 +79,6 @@ impl DiskWatch {
             .clone()
             .or_else(|| state.check_errors())
             .or_else(|| state.check_syncs(ended, is_syncing))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // The counts are valid after every step.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,9 +8,10 @@
 
 use crate::storage::{OpenFiles, Storage};
 use crate::volume::Volume;
+use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -45,32 +46,29 @@ impl FileRoom {
         if !files.are_many() {
             return;
         }
-        if !self.lock().has_closer {
+        if !self.state.lock().has_closer {
             return;
         }
-        let rooms = ROOMS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let rooms = ROOMS.lock().clone();
         for room in rooms.iter().filter_map(Weak::upgrade) {
-            room.lock().is_asked = true;
+            room.state.lock().is_asked = true;
             room.asked.notify_one();
         }
         if files.is_full() {
-            let state = self.lock();
+            let mut state = self.state.lock();
             let round = state.rounds;
             let still_full = |state: &mut State| state.rounds == round && !state.is_over;
-            drop(self.closed.wait_timeout_while(state, MAX_WAIT, still_full));
+            self.closed.wait_while_for(&mut state, still_full, MAX_WAIT);
         }
     }
 
     /// Waits until somebody asks for room. Returns `false` when the closer must end.
     fn wait(&self) -> bool {
         let idle = |state: &mut State| !state.is_asked && !state.is_over;
-        let mut state = self.asked.wait_while(self.lock(), idle).unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.asked.wait_while(&mut state, idle);
         state.is_asked = false;
         !state.is_over
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -88,13 +86,13 @@ impl FileCloser {
         let run = move || {
             while worker.file_room.wait() {
                 close_files(&worker);
-                worker.file_room.lock().rounds += 1;
+                worker.file_room.state.lock().rounds += 1;
                 worker.file_room.closed.notify_all();
             }
         };
         let thread = std::thread::Builder::new().name("close-files".to_owned()).spawn(run)?;
-        volume.file_room.lock().has_closer = true;
-        let mut rooms = ROOMS.lock().unwrap_or_else(PoisonError::into_inner);
+        volume.file_room.state.lock().has_closer = true;
+        let mut rooms = ROOMS.lock();
         rooms.retain(|room| room.strong_count() > 0);
         rooms.push(Arc::downgrade(&volume.file_room));
         drop(rooms);
@@ -104,7 +102,7 @@ impl FileCloser {
 
 impl Drop for FileCloser {
     fn drop(&mut self) {
-        self.volume.file_room.lock().is_over = true;
+        self.volume.file_room.state.lock().is_over = true;
         self.volume.file_room.asked.notify_all();
         self.volume.file_room.closed.notify_all();
         if let Some(thread) = self.thread.take()

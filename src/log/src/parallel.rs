@@ -1,7 +1,7 @@
 //! Runs disk-bound work on many logs or files in several threads.
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// Calls `work` for all items in up to `threads` threads, even if it fails for one. Returns the first error.
 pub(crate) fn for_all<T: Sync, E: Send>(
@@ -14,7 +14,7 @@ pub(crate) fn for_all<T: Sync, E: Send>(
     let run = || {
         while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
             if let Err(err) = work(item) {
-                first_error.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(err);
+                first_error.lock().get_or_insert(err);
             }
         }
     };
@@ -25,5 +25,5 @@ pub(crate) fn for_all<T: Sync, E: Send>(
         }
         run();
     });
-    first_error.into_inner().unwrap_or_else(PoisonError::into_inner).map_or(Ok(()), Err)
+    first_error.into_inner().map_or(Ok(()), Err)
 }

@@ -3,7 +3,8 @@
 use crate::tail::TailBudget;
 use crate::unsynced::Unsynced;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// Memory that all logs of a process share: read buffers, and the limits for their tails and their unsynced
 /// bytes.
@@ -57,7 +58,7 @@ impl BufferPool {
             return PooledBuffer { bytes: vec![0; size].into_boxed_slice(), pool: None };
         };
         let found = {
-            let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut free = self.free.lock();
             let entry = &mut free.classes[class];
             let found = entry.buffers.pop();
             entry.idle = entry.idle.min(entry.buffers.len());
@@ -73,7 +74,7 @@ impl BufferPool {
     /// Frees the buffers that were not needed since the last call.
     pub fn trim(&self) {
         let mut freed = Vec::new();
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.free.lock();
         let mut bytes = 0;
         for (class, entry) in free.classes.iter_mut().enumerate() {
             let keep = entry.buffers.len() - entry.idle.min(entry.buffers.len());
@@ -87,12 +88,12 @@ impl BufferPool {
 
     /// The size of all free buffers in bytes.
     pub fn free_bytes(&self) -> usize {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner).bytes
+        self.free.lock().bytes
     }
 
     fn give_back(&self, bytes: Box<[u8]>) {
         let Some(class) = class_of(bytes.len()) else { return };
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.free.lock();
         if free.bytes + bytes.len() <= self.max_free_bytes {
             free.bytes += bytes.len();
             free.classes[class].buffers.push(bytes);

@@ -11,10 +11,11 @@
 
 use crate::segment::Segment;
 use crate::storage::{LogFile, Storage};
+use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -120,7 +121,9 @@ fn pause(begun: Instant, factor: u32) {
 
 impl fmt::Debug for Reclaimer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reclaimer").field("files", &self.shared.lock().files.len()).finish_non_exhaustive()
+        f.debug_struct("Reclaimer")
+            .field("files", &self.shared.queue.lock().files.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -133,11 +136,11 @@ impl Reclaimer {
     /// Starts the thread. Without it, as in a simulation, files are freed at once.
     pub fn start(&self) {
         let shared = Arc::clone(&self.shared);
-        self.shared.lock().is_started = true;
+        self.shared.queue.lock().is_started = true;
         match std::thread::Builder::new().name("reclaimer".to_owned()).spawn(move || shared.run()) {
-            Ok(thread) => *self.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread),
+            Ok(thread) => *self.thread.lock() = Some(thread),
             Err(err) => {
-                self.shared.lock().is_started = false;
+                self.shared.queue.lock().is_started = false;
                 tracing::warn!(error = %err, "removed files are freed at once");
             }
         }
@@ -158,7 +161,7 @@ impl Reclaimer {
         if is_large(&*removed.file) {
             self.take(removed);
         } else {
-            self.shared.lock().small = Some(removed);
+            self.shared.queue.lock().small = Some(removed);
         }
     }
 
@@ -169,27 +172,27 @@ impl Reclaimer {
 
     /// Whether deletions may be left to [`Reclaimer::delete_later`].
     pub fn takes_deletions(&self) -> bool {
-        let is_started = self.shared.lock().is_started;
+        let is_started = self.shared.queue.lock().is_started;
         is_started && !self.shared.is_space_short()
     }
 
     /// Calls `delete_next` in the reclaimer's thread, with pauses, until it returns `false` or the reclaimer
     /// stops.
     pub fn delete_later(&self, delete_next: DeleteNext) {
-        self.shared.lock().deletions.push_back(Deletion { delete_next, since: Instant::now() });
+        self.shared.queue.lock().deletions.push_back(Deletion { delete_next, since: Instant::now() });
         self.shared.wake.notify_one();
     }
 
     /// Whether so many unused files wait that the pauses get shorter.
     pub fn is_behind(&self) -> bool {
-        let mut queue = self.shared.lock();
+        let mut queue = self.shared.queue.lock();
         queue.files.iter_mut().map(Removed::is_unused).filter(|is_unused| *is_unused).count()
             >= FILES_PER_PAUSE_STEP
     }
 
     /// Whether so many files wait that further deletions should be postponed.
     pub fn is_busy(&self) -> bool {
-        let queue = self.shared.lock();
+        let queue = self.shared.queue.lock();
         queue.is_started && queue.files.len() >= MAX_FILES / 2
     }
 
@@ -198,7 +201,7 @@ impl Reclaimer {
         if !is_large(&*removed.file) || self.shared.is_space_short() {
             return;
         }
-        let mut queue = self.shared.lock();
+        let mut queue = self.shared.queue.lock();
         if queue.is_started && queue.files.len() < MAX_FILES {
             queue.files.push_back(removed);
             drop(queue);
@@ -209,13 +212,13 @@ impl Reclaimer {
     /// Ends the thread, and frees the waiting files at once. Segments that are not deleted yet stay on disk.
     pub fn stop(&self) {
         let left = {
-            let mut queue = self.shared.lock();
+            let mut queue = self.shared.queue.lock();
             queue.is_started = false;
             std::mem::take(&mut queue.files)
         };
         drop(left);
         self.shared.wake.notify_one();
-        if let Some(thread) = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take()
+        if let Some(thread) = self.thread.lock().take()
             && thread.join().is_err()
         {
             tracing::error!("the reclaimer's thread panicked");
@@ -230,10 +233,6 @@ impl Drop for Reclaimer {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_space_short(&self) -> bool {
         self.storage.available_bytes(&self.dir).is_ok_and(|available| available < SHORT_BYTES)
     }
@@ -252,9 +251,9 @@ impl Shared {
     fn delete_one(&self, mut deletion: Deletion) {
         let (begun, is_overdue) = (Instant::now(), deletion.since.elapsed() > MAX_DELETION_TIME);
         if (deletion.delete_next)() {
-            self.lock().deletions.push_front(deletion);
+            self.queue.lock().deletions.push_front(deletion);
         }
-        let small = self.lock().small.take();
+        let small = self.queue.lock().small.take();
         if is_overdue || self.is_space_short() {
             return;
         }
@@ -271,7 +270,7 @@ impl Shared {
 
     /// Waits for a deletion, or for a file that nobody reads.
     fn next(&self) -> Option<Work> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         while queue.is_started {
             let unused = queue.files.iter_mut().position(Removed::is_unused);
             if (unused.is_none() || queue.files.len() < FILES_BEFORE_DELETIONS)
@@ -282,14 +281,11 @@ impl Shared {
             if let Some(at) = unused {
                 return queue.files.remove(at).map(Work::Free);
             }
-            queue = if queue.files.is_empty() {
-                self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner)
+            if queue.files.is_empty() {
+                self.wake.wait(&mut queue);
             } else {
-                self.wake
-                    .wait_timeout(queue, READERS_CHECK_INTERVAL)
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .0
-            };
+                self.wake.wait_for(&mut queue, READERS_CHECK_INTERVAL);
+            }
         }
         None
     }
@@ -299,7 +295,8 @@ impl Shared {
         // If the file also has a hard link, for example in a backup, its content must stay.
         let (Ok(mut len), Ok(true)) = (file.len(), file.is_nameless()) else { return };
         while !self.is_space_short() {
-            let Some((piece, pause_factor)) = self.lock().pace().filter(|(piece, _)| len > *piece) else {
+            let Some((piece, pause_factor)) = self.queue.lock().pace().filter(|(piece, _)| len > *piece)
+            else {
                 return;
             };
             len -= piece;
@@ -357,7 +354,7 @@ mod tests {
     fn a_small_file_of_a_deletion_shrinks_unless_it_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let reclaimer = Reclaimer::new(Arc::new(OsStorage::new()), dir.path().to_owned());
-        reclaimer.shared.lock().is_started = true;
+        reclaimer.shared.queue.lock().is_started = true;
         for (is_read, left) in [(false, PIECE_BYTES), (true, SMALL_BYTES)] {
             let path = dir.path().join("small");
             let file = OsStorage::new().open(&path, OpenMode::Create).unwrap();
@@ -393,7 +390,7 @@ mod tests {
         let reclaimer = Reclaimer::new(Arc::new(OsStorage::new()), dir.path().to_owned());
         let read: Vec<_> = (0..FILES_PER_PAUSE_STEP).map(|i| removed(dir.path(), &i.to_string())).collect();
         let waiting = read.iter().map(|file| Removed { segment: None, file: Arc::clone(file) });
-        reclaimer.shared.lock().files.extend(waiting);
+        reclaimer.shared.queue.lock().files.extend(waiting);
         assert!(!reclaimer.is_behind());
         drop(read);
         assert!(reclaimer.is_behind());

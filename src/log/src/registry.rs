@@ -2,9 +2,10 @@
 //! costs nothing for idle logs.
 
 use crate::log::Log;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use thalweg_core::TopicPartition;
 
 /// The most logs that are copied while the lock is held. The committer needs the same lock.
@@ -17,29 +18,29 @@ pub(crate) struct LogSet(Mutex<BTreeMap<TopicPartition, Weak<Log>>>);
 impl LogSet {
     /// Adds a log, or replaces the log of the same partition.
     pub fn insert(&self, partition: &TopicPartition, log: &Weak<Log>) {
-        self.lock().insert(partition.clone(), Weak::clone(log));
+        self.0.lock().insert(partition.clone(), Weak::clone(log));
     }
 
     /// Removes the log of a partition.
     pub fn remove(&self, partition: &TopicPartition) {
-        self.lock().remove(partition);
+        self.0.lock().remove(partition);
     }
 
     /// The entry of a partition.
     pub fn get(&self, partition: &TopicPartition) -> Option<Weak<Log>> {
-        self.lock().get(partition).cloned()
+        self.0.lock().get(partition).cloned()
     }
 
     /// The number of logs.
     pub fn len(&self) -> usize {
-        self.lock().len()
+        self.0.lock().len()
     }
 
     /// The logs, ordered by partition. A log that is added or removed meanwhile may or may not be among them.
     pub fn logs(&self) -> Vec<Arc<Log>> {
         let (mut logs, mut after) = (Vec::with_capacity(self.len()), Bound::Unbounded);
         loop {
-            let all = self.lock();
+            let all = self.0.lock();
             let mut last = None;
             for (partition, log) in all.range((after, Bound::Unbounded)).take(COPIED_AT_ONCE) {
                 logs.extend(log.upgrade());
@@ -50,10 +51,6 @@ impl LogSet {
                 None => return logs,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Weak<Log>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -81,12 +78,12 @@ impl Registry {
 
     /// Adds a log that must be synced when its `flush.ms` has passed.
     pub fn add_cached(&self, log: &Weak<Log>) {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner).push(Weak::clone(log));
+        self.cached.lock().push(Weak::clone(log));
     }
 
     /// Removes and returns the logs of [`Registry::add_cached`].
     pub fn take_cached(&self) -> Vec<Arc<Log>> {
-        let taken = std::mem::take(&mut *self.cached.lock().unwrap_or_else(PoisonError::into_inner));
+        let taken = std::mem::take(&mut *self.cached.lock());
         taken.iter().filter_map(Weak::upgrade).collect()
     }
 }

@@ -11,9 +11,10 @@
 use crate::log::Log;
 use crate::state_file::{self, StateFileError};
 use crate::storage::Storage;
+use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::{Offset, PartitionId, TopicId};
 
 /// Bytes of the magic and the checksum.
@@ -66,12 +67,12 @@ impl<E: SegmentEntry> SegmentCheckpoint<E> {
             Ok(Some(bytes)) => decode(&bytes).ok_or_else(|| format!("{} is damaged", path.display())),
             Err(err) => Err(err.to_string()),
         };
-        *self.stored() = entries.inspect_err(|error| tracing::warn!(error, "checkpoint ignored")).ok();
+        *self.stored.lock() = entries.inspect_err(|error| tracing::warn!(error, "checkpoint ignored")).ok();
     }
 
     /// The stored entries of a partition, sorted by offset.
     pub fn of(&self, topic_id: TopicId, partition: PartitionId) -> Vec<E> {
-        let stored = self.stored();
+        let stored = self.stored.lock();
         entries_of(stored.as_deref().unwrap_or_default(), (topic_id.0, partition)).collect()
     }
 
@@ -79,12 +80,12 @@ impl<E: SegmentEntry> SegmentCheckpoint<E> {
     pub fn may_reach(&self, topic_id: TopicId, partition: PartitionId, offset: Offset) -> bool {
         let reaches =
             |all| entries_of(all, (topic_id.0, partition)).any(|entry: E| entry.last_offset() >= offset);
-        self.stored().as_deref().is_none_or(reaches)
+        self.stored.lock().as_deref().is_none_or(reaches)
     }
 
     /// Stores the stable entries of the logs. Does no I/O if they have not changed.
     pub fn write(&self, logs: impl FnOnce() -> Vec<Arc<Log>>) -> Result<(), StateFileError> {
-        let mut stored = self.stored();
+        let mut stored = self.stored.lock();
         let mut entries = Vec::new();
         for log in logs() {
             let Some(topic_id) = log.topic_id() else { continue };
@@ -110,7 +111,7 @@ impl<E: SegmentEntry> SegmentCheckpoint<E> {
 
     /// Deletes the file. This needs no free space.
     fn remove(&self) -> Result<(), StateFileError> {
-        let (mut stored, path) = (self.stored(), self.path());
+        let (mut stored, path) = (self.stored.lock(), self.path());
         *stored = None;
         let removed = match self.storage.remove_file(&path) {
             Err(err) if err.kind() != ErrorKind::NotFound => Err(err),
@@ -123,11 +124,6 @@ impl<E: SegmentEntry> SegmentCheckpoint<E> {
 
     fn path(&self) -> PathBuf {
         self.dir.join(E::FILE_NAME)
-    }
-
-    fn stored(&self) -> MutexGuard<'_, Option<Vec<(Owner, E)>>> {
-        // The value is consistent between any two statements.
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,9 +10,10 @@
 //! A tail is only a cache of the file's end. A reader that does not find a batch here reads the file.
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thalweg_core::Offset;
 use thalweg_core::batch::BatchHeader;
 
@@ -31,11 +32,6 @@ const OVERHEAD_BYTES: usize = 256;
 const MAX_BATCHES: usize = 512;
 /// The budget's queue is cleaned up when it has more released entries than this.
 const MAX_RELEASED_ENTRIES: usize = 64;
-
-// The data is consistent between any two statements, so poison can be ignored.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The memory limit for all tails together. The queue holds the batches, oldest first.
 #[derive(Debug)]
@@ -68,15 +64,15 @@ enum Parts {
 
 impl CachedBatch {
     fn parts(&self) -> Option<Parts> {
-        lock(&self.parts).clone()
+        self.parts.lock().clone()
     }
 
     fn is_released(&self) -> bool {
-        lock(&self.parts).is_none()
+        self.parts.lock().is_none()
     }
 
     fn release(&self) {
-        if let Some(parts) = lock(&self.parts).take() {
+        if let Some(parts) = self.parts.lock().take() {
             self.usage.bytes.fetch_sub(self.charge, Ordering::Relaxed);
             self.usage.batches.fetch_sub(1, Ordering::Relaxed);
             drop(parts);
@@ -102,7 +98,7 @@ impl TailBudget {
         self.usage.batches.fetch_add(1, Ordering::Relaxed);
         let cached =
             Arc::new(CachedBatch { charge, usage: Arc::clone(&self.usage), parts: Mutex::new(Some(parts)) });
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.push_back(Arc::clone(&cached));
         while queue.front().is_some_and(|oldest| self.held_bytes() > self.max_bytes || oldest.is_released()) {
             if let Some(oldest) = queue.pop_front() {
@@ -163,7 +159,7 @@ impl Tail {
 
     /// Registers a follower that will read from `next` on. Returns its id.
     pub fn add_reader(&self, next: Offset) -> u64 {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let id = state.next_reader;
         state.next_reader += 1;
         state.readers.push(Reader { id, next });
@@ -173,12 +169,12 @@ impl Tail {
 
     /// The next offset of the follower that is furthest behind.
     pub fn slowest_reader(&self) -> Option<Offset> {
-        lock(&self.state).readers.iter().map(|reader| reader.next).min()
+        self.state.lock().readers.iter().map(|reader| reader.next).min()
     }
 
     /// Removes a follower.
     pub fn remove_reader(&self, id: u64) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.readers.retain(|reader| reader.id != id);
         self.readers.store(state.readers.len(), Ordering::Release);
         if state.readers.is_empty() {
@@ -201,7 +197,7 @@ impl Tail {
             (size.max(PINNED_BYTES), Parts::Two(Bytes::copy_from_slice(header_bytes), body))
         };
         let cached = self.budget.keep(charge + OVERHEAD_BYTES, parts);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         // The last reader may have left meanwhile.
         if state.readers.is_empty() {
             cached.release();
@@ -220,7 +216,7 @@ impl Tail {
     /// Whole batches from the one that contains `from`, up to `end`. At most `max_bytes`, but at least one
     /// batch. `None` if the batch that contains `from` is not in memory.
     pub fn read(&self, reader: u64, from: Offset, max_bytes: usize, end: Offset) -> Option<TailPiece> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.set_next(reader, from);
         let first = state.batches.partition_point(|batch| batch.next <= from);
         let mut piece = TailPiece { data: Vec::new(), next_offset: from };
@@ -248,13 +244,13 @@ impl Tail {
 
     /// Reports that a follower reads the file from `from` on.
     pub fn reads_file(&self, reader: u64, from: Offset) {
-        lock(&self.state).set_next(reader, from);
+        self.state.lock().set_next(reader, from);
     }
 
     /// Drops all batches, because the log's end is about to change, or because followers may no longer read
     /// from memory.
     pub fn clear(&self) {
-        lock(&self.state).clear();
+        self.state.lock().clear();
     }
 }
 

@@ -21,10 +21,11 @@ use crate::segment_checkpoint::SegmentCheckpoint;
 use crate::state_file::StateFileError;
 use crate::storage::Storage;
 use crate::summary::SegmentSummary;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{Offset, TopicPartition};
@@ -118,8 +119,8 @@ impl Volume {
 
     /// Notes that a file of a log was synced in the time `took`.
     pub fn synced_in(&self, took: Duration) {
-        self.syncs.lock().unwrap_or_else(PoisonError::into_inner).add(Syncs { count: 1, took });
-        *self.last_sync.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        self.syncs.lock().add(Syncs { count: 1, took });
+        *self.last_sync.lock() = Some(Instant::now());
         if let Some(observer) = self.observer.get() {
             observer(took);
         }
@@ -127,13 +128,13 @@ impl Volume {
 
     /// Whether a log was synced a moment ago, so that other work on the disk would probably delay producers.
     pub fn is_syncing(&self) -> bool {
-        let last_sync = *self.last_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_sync = *self.last_sync.lock();
         last_sync.is_some_and(|at| at.elapsed() < IDLE_AFTER)
     }
 
     /// All syncs so far.
     pub fn syncs(&self) -> Syncs {
-        *self.syncs.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.syncs.lock()
     }
 
     /// The first failure, if the directory failed.
@@ -154,7 +155,7 @@ impl Volume {
     pub fn fail(&self, reason: &dyn std::fmt::Display) {
         if self.failure.set(reason.to_string()).is_ok() {
             tracing::error!(dir = %self.path.display(), error = %reason, "data directory failed, no more writes");
-            let failure_callback = self.failure_callback().clone();
+            let failure_callback = self.failure_callback.lock().clone();
             if let Some(callback) = failure_callback {
                 callback();
             }
@@ -168,7 +169,7 @@ impl Volume {
     /// failed. The last call replaces earlier ones.
     pub fn on_failure(&self, callback: &Callback) {
         // Set the callback while holding the lock, so that a concurrent failure is never missed.
-        *self.failure_callback() = Some(Arc::clone(callback));
+        *self.failure_callback.lock() = Some(Arc::clone(callback));
         if self.failure().is_some() {
             callback();
         }
@@ -215,10 +216,6 @@ impl Volume {
         let _ = self.damage_callback.set(Arc::clone(callback));
     }
 
-    fn failure_callback(&self) -> std::sync::MutexGuard<'_, Option<Callback>> {
-        self.failure_callback.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn forget(&self, partition: &TopicPartition) {
         self.registry.forget(partition);
     }
@@ -249,7 +246,7 @@ impl Volume {
 
     /// The number of high watermarks that were last written.
     pub fn stored_high_watermarks(&self) -> usize {
-        let written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = self.checkpoints.lock();
         written.get(HIGH_WATERMARK_CHECKPOINT).map_or(0, Vec::len)
     }
 
@@ -282,7 +279,7 @@ impl Volume {
 
     /// Notes that there is no cleaner checkpoint. So no such file is written before a log is compacted.
     pub fn note_no_cleaner_offsets(&self) {
-        let mut written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.checkpoints.lock();
         written.insert(CLEANER_CHECKPOINT, Vec::new());
     }
 
@@ -299,7 +296,7 @@ impl Volume {
         name: &'static str,
         offset: impl Fn(&Log) -> Option<Offset>,
     ) -> Result<(), StateFileError> {
-        let mut written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut written = self.checkpoints.lock();
         let entry = |log: &Arc<Log>| {
             Some(PartitionOffset { partition: log.topic_partition().clone(), offset: offset(log)? })
         };
@@ -360,7 +357,7 @@ impl Volume {
 
     /// Whether a checkpoint on disk may have an offset above `offset` for the partition.
     fn may_exceed(&self, name: &'static str, partition: &TopicPartition, offset: Offset) -> bool {
-        let written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = self.checkpoints.lock();
         written.get(name).is_none_or(|entries| {
             // The entries are sorted like the registry.
             let found = entries.binary_search_by(|entry| entry.partition.cmp(partition));
@@ -376,7 +373,7 @@ impl Volume {
     /// Writes all checkpoints if logs were deleted. Returns whether they no longer contain these logs. An
     /// error only causes a warning, because the next call tries again.
     pub fn forget_deleted(&self) -> bool {
-        let _forgetting = self.forgetting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _forgetting = self.forgetting.lock();
         if !self.has_deleted.swap(false, Ordering::AcqRel) {
             return true;
         }
@@ -400,7 +397,7 @@ impl Volume {
     pub fn forget_on_disk(&self, partitions: &[&TopicPartition]) -> Result<(), StorageError> {
         self.forget_journaled(partitions)?;
         let is_known = |name| {
-            let written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+            let written = self.checkpoints.lock();
             // The entries are sorted like the registry.
             written.get(name).is_none_or(|entries: &Vec<PartitionOffset>| {
                 let is_in = |partition: &&TopicPartition| {

@@ -3,12 +3,12 @@
 use crate::source::Source;
 use crate::{Expected, Identity, Keys, TokenError};
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 /// How long keys are used before they are fetched again.
@@ -52,13 +52,13 @@ pub struct Provider {
     config: ProviderConfig,
     source: Arc<Source>,
     /// Why the last attempt to fetch the keys has failed.
-    problem: StdMutex<Option<String>>,
+    problem: Mutex<Option<String>>,
     keys: ArcSwap<Keys>,
     /// When the keys were fetched last, and when that was last tried. Held while they are fetched.
-    fetched: Mutex<Fetched>,
+    fetched: tokio::sync::Mutex<Fetched>,
     pause: Duration,
     /// Verified tokens by their hash.
-    remembered: StdMutex<HashMap<[u8; 32], Identity>>,
+    remembered: Mutex<HashMap<[u8; 32], Identity>>,
 }
 
 #[derive(Default)]
@@ -73,11 +73,11 @@ impl Provider {
         Ok(Provider {
             source: Arc::new(Source::of(&config)?),
             config,
-            problem: StdMutex::default(),
+            problem: Mutex::default(),
             keys: ArcSwap::default(),
-            fetched: Mutex::default(),
+            fetched: tokio::sync::Mutex::default(),
             pause: FETCH_PAUSE,
-            remembered: StdMutex::default(),
+            remembered: Mutex::default(),
         })
     }
 
@@ -98,7 +98,7 @@ impl Provider {
 
     /// Why the last attempt to fetch the keys has failed, if it has.
     pub fn problem(&self) -> Option<String> {
-        self.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.problem.lock().clone()
     }
 
     /// Verifies a token. Fetches the provider's keys if they are old, or if the token names an unknown key.
@@ -131,18 +131,14 @@ impl Provider {
         Ok(verified)
     }
 
-    fn remembered(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], Identity>> {
-        self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn recall(&self, hash: &[u8; 32]) -> Option<Identity> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs();
-        self.remembered().get(hash).filter(|identity| identity.expires_at > now).cloned()
+        self.remembered.lock().get(hash).filter(|identity| identity.expires_at > now).cloned()
     }
 
     /// Remembers a token that `keys` have verified, unless they have been replaced since.
     fn remember(&self, hash: [u8; 32], identity: &Identity, keys: &Arc<Keys>) {
-        let mut remembered = self.remembered();
+        let mut remembered = self.remembered.lock();
         if !Arc::ptr_eq(keys, &self.keys.load()) {
             return;
         }
@@ -179,8 +175,7 @@ impl Provider {
         let source = Arc::clone(&self.source);
         let keys = tokio::task::spawn_blocking(move || source.fetch()).await;
         let keys = keys.unwrap_or_else(|error| Err(ProviderError(error.to_string())));
-        *self.problem.lock().unwrap_or_else(PoisonError::into_inner) =
-            keys.as_ref().err().map(ToString::to_string);
+        *self.problem.lock() = keys.as_ref().err().map(ToString::to_string);
         let keys = match keys {
             Ok(keys) => keys,
             Err(error) => return tracing::warn!(%error, "the keys for tokens cannot be fetched"),
@@ -189,7 +184,7 @@ impl Provider {
         self.keys.store(Arc::new(keys));
         // A key may be gone because it was stolen. This comes second, so that no token of the old keys is
         // added later.
-        self.remembered().clear();
+        self.remembered.lock().clear();
     }
 }
 

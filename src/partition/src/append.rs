@@ -88,7 +88,7 @@ pub struct BatchToAppend<'a> {
 
 /// How to append a batch that is checked. The fields are as in [`BatchToAppend`].
 #[derive(Debug, Clone, Copy)]
-pub struct Terms<'a> {
+pub struct AppendOptions<'a> {
     /// What must hold before the write is acknowledged.
     pub acks: Acks,
     /// How the sequence is checked.
@@ -99,10 +99,10 @@ pub struct Terms<'a> {
     pub span: Option<&'a AppendSpan>,
 }
 
-impl Terms<'_> {
+impl AppendOptions<'_> {
     /// For a batch that the broker has built itself.
-    pub const OWN: Terms<'static> =
-        Terms { acks: Acks::All, rules: SequenceRules::FromZero, end: None, span: None };
+    pub const OWN: AppendOptions<'static> =
+        AppendOptions { acks: Acks::All, rules: SequenceRules::FromZero, end: None, span: None };
 }
 
 /// Appends a batch. Does not wait, unless the process has so many open files that some must be closed first.
@@ -119,15 +119,15 @@ pub fn append_batch(
 ) -> Result<Write, ApiError> {
     let BatchToAppend { acks, rules, expected, span, .. } = incoming;
     let batch = admit(partition, role, incoming, now.wall)?;
-    let mut terms = Terms { acks, rules, end: expected, span };
+    let mut options = AppendOptions { acks, rules, end: expected, span };
     loop {
-        let appended = append_valid(partition, role, &batch, terms, now);
-        match terms.end.zip(appended.as_ref().err().and_then(ApiError::end_offset)) {
+        let appended = append_valid(partition, role, &batch, options, now);
+        match options.end.zip(appended.as_ref().err().and_then(ApiError::end_offset)) {
             Some((from, end))
                 if from < end
                     && partition.log().look(role.leader_epoch, from..end) == Some(Found::Nothing) =>
             {
-                terms.end = Some(end)
+                options.end = Some(end)
             }
             _ => return appended,
         }
@@ -191,10 +191,10 @@ pub fn append_valid(
     partition: &Arc<Partition>,
     role: &Role,
     batch: &ValidBatch,
-    terms: Terms<'_>,
+    options: AppendOptions<'_>,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let Terms { acks, rules, end, span } = terms;
+    let AppendOptions { acks, rules, end, span } = options;
     check_writable(partition, role, acks)?;
     let log = partition.log();
     let appended = log.append_with(batch, rules, end, role.leader_epoch, now).map_err(|error| {

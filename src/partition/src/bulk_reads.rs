@@ -10,8 +10,9 @@
 //! ```
 //! On a machine with idle processors the monitor always wakes in time, so nobody is slowed down.
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use thalweg_core::metadata::shards::is_reserved;
@@ -82,7 +83,7 @@ impl BulkReads {
         let started =
             std::thread::Builder::new().name("bulk-reads".to_owned()).spawn(move || monitor(&reads));
         match started {
-            Ok(thread) => *self.monitor() = Some(thread.thread().clone()),
+            Ok(thread) => *self.monitor.lock() = Some(thread.thread().clone()),
             Err(error) => tracing::warn!(%error, "bulk reads cannot be limited"),
         }
     }
@@ -106,7 +107,7 @@ impl BulkReads {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let last = self.last_read.swap(self.now(), Ordering::Relaxed);
         if !self.is_recent(last)
-            && let Some(monitor) = &*self.monitor()
+            && let Some(monitor) = &*self.monitor.lock()
         {
             monitor.unpark();
         }
@@ -115,7 +116,7 @@ impl BulkReads {
             return Duration::ZERO;
         }
         let now = Instant::now();
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         // No reader pauses for longer, so more must not be owed either.
         let from = (*next).clamp(now, now + MAX_PAUSE);
         *next = from + Duration::from_secs_f64(bytes as f64 / rate as f64);
@@ -134,10 +135,6 @@ impl BulkReads {
 
     fn is_recent(&self, time: u64) -> bool {
         time != 0 && self.now().saturating_sub(time) < IDLE_MS
-    }
-
-    fn monitor(&self) -> std::sync::MutexGuard<'_, Option<Thread>> {
-        self.monitor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the rate after some naps, of which `late` were late.

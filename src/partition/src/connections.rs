@@ -1,8 +1,8 @@
 //! Connections to the internal ports of other brokers, opened at the first use and shared from then on.
 
 use crate::errors::leader_unreachable;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use thalweg_client::controllers::MetadataStore;
 use thalweg_core::BrokerId;
 use thalweg_proto::ApiError;
@@ -58,8 +58,7 @@ impl Connections {
             return Err(leader_unreachable(id, "it is not registered"));
         };
         let endpoint = registered.internal_endpoint.to_string();
-        // A map of handles is valid after every step, so a panic under this lock does no harm.
-        let mut brokers = self.brokers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut brokers = self.brokers.lock();
         if let Some(broker) = brokers.get(&id)
             && broker.endpoint == endpoint
         {

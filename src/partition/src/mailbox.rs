@@ -1,8 +1,8 @@
 //! A mailbox that keeps only the latest value for each key. Its size is bounded by the number of keys,
 //! however often values are sent.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
 /// The mailbox. It has one reader.
@@ -22,28 +22,23 @@ impl<K, V> Default for Mailbox<K, V> {
 impl<K: Ord, V> Mailbox<K, V> {
     /// Stores a value. It replaces an unread value of the same key.
     pub fn put(&self, key: K, value: V) {
-        self.lock().insert(key, value);
+        self.values.lock().insert(key, value);
         self.notify.notify_one();
     }
 
     /// Takes all values.
     pub fn take(&self) -> BTreeMap<K, V> {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *self.values.lock())
     }
 
     /// Waits until there are values. Returns at once if there are some already. Cancel safe.
     pub async fn wait(&self) {
         loop {
-            if !self.lock().is_empty() {
+            if !self.values.lock().is_empty() {
                 return;
             }
             self.notify.notified().await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<K, V>> {
-        // Nothing panics under this lock.
-        self.values.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Problems on this broker that last until somebody repairs them. `thalweg cluster health`, `DescribeBroker`
 //! and a metric report them.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What kind of problem it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -83,7 +83,7 @@ impl Problems {
     ) {
         let problem =
             Problem { kind, subject: subject.to_owned(), message: message.into(), remedy: remedy.into() };
-        let before = self.known().insert((kind, subject.to_owned()), problem.clone());
+        let before = self.known.lock().insert((kind, subject.to_owned()), problem.clone());
         if before.as_ref() != Some(&problem) {
             tracing::warn!(kind = kind.label(), subject, remedy = problem.remedy, "{}", problem.message);
         }
@@ -91,7 +91,7 @@ impl Problems {
 
     /// Removes a problem, if there is one.
     pub fn clear(&self, kind: ProblemKind, subject: &str) {
-        if self.known().remove(&(kind, subject.to_owned())).is_some() {
+        if self.known.lock().remove(&(kind, subject.to_owned())).is_some() {
             tracing::info!(kind = kind.label(), subject, "a problem is over");
         }
     }
@@ -99,7 +99,8 @@ impl Problems {
     /// Removes the problems of a kind, except those for whose subject `stays` is true.
     pub fn clear_except(&self, kind: ProblemKind, stays: impl Fn(&str) -> bool) {
         let subjects = self
-            .known()
+            .known
+            .lock()
             .keys()
             .filter(|(known, _)| *known == kind)
             .map(|(_, subject)| subject.clone())
@@ -109,17 +110,12 @@ impl Problems {
 
     /// The number of problems of a kind.
     pub fn count(&self, kind: ProblemKind) -> u64 {
-        self.known().keys().filter(|(known, _)| *known == kind).count() as u64
+        self.known.lock().keys().filter(|(known, _)| *known == kind).count() as u64
     }
 
     /// At most `most` problems, sorted by kind and subject.
     pub fn list(&self, most: usize) -> Vec<Problem> {
-        self.known().values().take(most).cloned().collect()
-    }
-
-    fn known(&self) -> MutexGuard<'_, BTreeMap<(ProblemKind, String), Problem>> {
-        // A map is valid after every step.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().values().take(most).cloned().collect()
     }
 }
 

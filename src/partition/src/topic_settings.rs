@@ -26,12 +26,12 @@ pub struct TopicSettings {
     /// Whether `cleanup.policy` contains `compact`. Then records without a key are refused.
     pub keys_required: bool,
     /// What happens with the object store.
-    pub remote_storage: RemoteStorage,
+    pub tier_mode: TierMode,
 }
 
 /// What a topic does with the object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RemoteStorage {
+pub enum TierMode {
     /// It uploads its closed segments.
     Uploading,
     /// `remote.log.copy.disable`: it uploads nothing for now.
@@ -42,10 +42,10 @@ pub enum RemoteStorage {
     Deleting,
 }
 
-impl RemoteStorage {
+impl TierMode {
     /// Whether `remote.storage.enable` is set.
     pub fn is_enabled(self) -> bool {
-        matches!(self, RemoteStorage::Uploading | RemoteStorage::Paused)
+        matches!(self, TierMode::Uploading | TierMode::Paused)
     }
 }
 
@@ -60,11 +60,11 @@ impl From<&TopicConfig> for TopicSettings {
             timestamp_after_max_ms: config.message_timestamp_after_max_ms,
             write_caching: config.write_caching,
             keys_required: config.cleanup_policy.compact,
-            remote_storage: match config.remote_storage_enable {
-                true if config.remote_log_copy_disable => RemoteStorage::Paused,
-                true => RemoteStorage::Uploading,
-                false if config.remote_log_delete_on_disable => RemoteStorage::Deleting,
-                false => RemoteStorage::Off,
+            tier_mode: match config.remote_storage_enable {
+                true if config.remote_log_copy_disable => TierMode::Paused,
+                true => TierMode::Uploading,
+                false if config.remote_log_delete_on_disable => TierMode::Deleting,
+                false => TierMode::Off,
             },
         }
     }

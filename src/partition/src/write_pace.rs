@@ -3,7 +3,7 @@
 //! Below half of the limit, nobody waits. Above it, all writers together may use the remaining room in a second. So
 //! their rate falls smoothly, and nobody waits for a whole sync.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use thalweg_log::Unsynced;
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ impl WritePace {
 
     fn pause_at(&self, bytes: u64, limit: u64, appended: u64, now: Instant) -> Duration {
         let Some(room) = limit.checked_sub(bytes).filter(|room| *room > 0) else { return STEP };
-        let mut debt = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut debt = self.0.lock();
         let last = debt.unwrap_or(Debt { appended, until: now });
         // Bytes below half of the limit are free.
         let new = appended.saturating_sub(last.appended).min(bytes - limit / 2).min(room);

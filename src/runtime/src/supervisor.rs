@@ -1,11 +1,12 @@
 //! [`Supervisor`]: runs named tasks, and shuts the service down if one fails.
 
+use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -117,12 +118,6 @@ struct Inner {
     running: Mutex<BTreeMap<u64, (String, Option<AbortHandle>)>>,
 }
 
-// The locks can be used after a panic: no task runs while they are held, and their values are consistent at
-// every step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Supervisor {
     /// A supervisor that triggers `shutdown` when a task fails.
     pub fn new(shutdown: Shutdown) -> Self {
@@ -166,7 +161,7 @@ impl Supervisor {
         let id = self.inner.next_id.fetch_add(1, Ordering::Relaxed);
         let entry = Entry { inner: Arc::clone(&self.inner), id };
         let label = name.clone();
-        lock(&self.inner.running).insert(id, (name, None));
+        self.inner.running.lock().insert(id, (name, None));
         // The lock must be free here: a runtime that is shutting down drops the task inside `spawn`, and the
         // task then removes its entry.
         let handle = self.inner.tracker.spawn(async move {
@@ -185,14 +180,14 @@ impl Supervisor {
                 None => tracing::debug!(task = %label, "task ended"),
             }
         });
-        if let Some((_, abort)) = lock(&self.inner.running).get_mut(&id) {
+        if let Some((_, abort)) = self.inner.running.lock().get_mut(&id) {
             *abort = Some(handle.abort_handle());
         }
     }
 
     /// The first failure, if a task has failed.
     pub fn first_failure(&self) -> Option<TaskFailure> {
-        lock(&self.inner.first).clone()
+        self.inner.first.lock().clone()
     }
 
     /// The number of failed tasks.
@@ -202,7 +197,7 @@ impl Supervisor {
 
     /// The names of the running tasks, in the order they were started.
     pub fn running(&self) -> Vec<String> {
-        lock(&self.inner.running).values().map(|(name, _)| name.clone()).collect()
+        self.inner.running.lock().values().map(|(name, _)| name.clone()).collect()
     }
 
     /// Waits for all tasks. After the shutdown is triggered, the tasks have `deadline` to end. Tasks that
@@ -223,7 +218,7 @@ impl Supervisor {
 
     fn abort_stuck(&self, deadline: Duration) -> SupervisorError {
         let mut tasks = Vec::new();
-        let running: Vec<_> = lock(&self.inner.running).values().cloned().collect();
+        let running: Vec<_> = self.inner.running.lock().values().cloned().collect();
         for (name, handle) in running {
             tracing::error!(task = %name, ?deadline, "task did not end in time, aborting it");
             tasks.push(name);
@@ -239,7 +234,7 @@ impl Inner {
     fn fail(&self, failure: TaskFailure) {
         tracing::error!(task = %failure.task, cause = %failure.cause, "task failed, shutting down");
         self.failures.fetch_add(1, Ordering::Relaxed);
-        lock(&self.first).get_or_insert(failure);
+        self.first.lock().get_or_insert(failure);
         self.shutdown.trigger();
     }
 }
@@ -252,7 +247,7 @@ struct Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        lock(&self.inner.running).remove(&self.id);
+        self.inner.running.lock().remove(&self.id);
     }
 }
 

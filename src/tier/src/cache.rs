@@ -13,8 +13,9 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use object_store::ObjectStore;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -120,7 +121,7 @@ impl Cache {
 
     /// The bytes of kept ranges and running downloads.
     pub fn bytes(&self) -> usize {
-        self.state().bytes
+        self.state.lock().bytes
     }
 
     /// Returns the checked bytes of a range. Cancel safe.
@@ -129,7 +130,7 @@ impl Cache {
             return Ok(Bytes::new());
         }
         let download = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             match state.find(range) {
                 Some(download) => download,
                 None if state.waiting >= MAX_WAITING => {
@@ -146,7 +147,7 @@ impl Cache {
     /// Begins to download a range that a reader will need, unless other downloads wait, or half of the cache is unread.
     /// Returns the bytes if they are there already.
     pub fn read_ahead(self: &Arc<Self>, range: &Range) -> Option<Bytes> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(entry) = state.entries.get(range) {
             return entry.download.result.clone().now_or_never()?.ok();
         }
@@ -175,14 +176,14 @@ impl Cache {
             let result = range.1.get(&*cache.store, &range.0).await;
             // An error is not kept, so the next reader tries again.
             if result.is_err() {
-                cache.state().remove(&range);
+                cache.state.lock().remove(&range);
                 let _ = sender.send(result);
             } else {
                 let _ = sender.send(result);
-                if cache.state().entries.get(&range).is_some_and(|entry| !entry.is_unread) {
+                if cache.state.lock().entries.get(&range).is_some_and(|entry| !entry.is_unread) {
                     let _ = tokio::time::timeout(KEPT_FOR_READER, taken.notified()).await;
                 }
-                cache.state().note_use(&range);
+                cache.state.lock().note_use(&range);
             }
             cache.has_room.notify_one();
         });
@@ -191,15 +192,10 @@ impl Cache {
 
     async fn wait_for_room(&self, range: &Range) {
         let _turn = self.turn.lock().await;
-        while !self.state().reserve(range, self.limit) {
+        while !self.state.lock().reserve(range, self.limit) {
             // Only the holder of the turn waits here, and a notification without a waiter is kept.
             self.has_room.notified().await;
         }
-        self.state().waiting -= 1;
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // No code panics halfway through a change.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().waiting -= 1;
     }
 }

@@ -37,7 +37,7 @@ pub use location::{LocationError, StoreLocation, check};
 pub use manifest::{Manifest, PAGE_SEGMENTS};
 pub use object_store::ObjectStore;
 pub use object_store::path::Path as Key;
-pub use read::{Read, Tier, TierRead};
+pub use read::{Read, TierRead, TierReader};
 pub use retention::Retention;
 pub use segment::Segment;
 pub use thalweg_core::metadata::tier::ManifestId;

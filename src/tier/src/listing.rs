@@ -1,7 +1,7 @@
 //! [`Listing`]: the objects that a partition's folder has, whatever its manifest says.
 
 use crate::keys::Object;
-use crate::{Folder, Manifest, Segment, SegmentId, Tier, TierError};
+use crate::{Folder, Manifest, Segment, SegmentId, TierError, TierReader};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
 use object_store::path::Path;
@@ -79,7 +79,7 @@ impl Listing {
     }
 
     /// The newest manifest that can be read, or else one that is made from the bundles.
-    pub async fn newest(&self, store: &dyn ObjectStore, tier: &Tier) -> Result<Manifest, TierError> {
+    pub async fn newest(&self, store: &dyn ObjectStore, tier: &TierReader) -> Result<Manifest, TierError> {
         let mut loss = None;
         for id in Vec::from_iter(self.manifests()) {
             match Manifest::load(store, self.folder.clone(), id).await {
@@ -101,7 +101,7 @@ impl Listing {
     pub async fn rebuild(
         &self,
         store: &dyn ObjectStore,
-        tier: &Tier,
+        tier: &TierReader,
         start: Offset,
         end: Offset,
     ) -> Result<Option<Manifest>, TierError> {

@@ -19,7 +19,7 @@ use url::Url;
 
 /// The options that a URL may have. Credentials are not among them, because URLs are shown and logged.
 const OPTIONS: [&str; 4] = ["region", "endpoint", "account_name", "virtual_hosted_style_request"];
-/// How often a request is repeated. The callers try again later, too.
+/// The maximum number of retries. The callers try again later, too.
 const RETRIES: usize = 3;
 /// After this time a request is not repeated.
 const RETRY_TIME: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! [`Tier`]: reads uploaded records by offset and by time.
+//! [`TierReader`]: reads uploaded records by offset and by time.
 
 use crate::bundle::{Chunk, Index, decode_aborted};
 use crate::cache::Cache;
@@ -48,18 +48,18 @@ pub struct TierRead {
 
 /// The reads of all partitions of a broker. Cheap to clone.
 #[derive(Clone)]
-pub struct Tier {
+pub struct TierReader {
     chunks: Arc<Cache>,
     /// Indexes have their own memory, so that a chunk does not push out the index that leads to it.
     bundles: Arc<Cache>,
 }
 
-impl Tier {
+impl TierReader {
     /// Reads from this store, whose requests must have a time limit. Running downloads and what is kept of them have at
     /// most `memory_bytes`, or one chunk and one range of a bundle.
-    pub fn new(store: Arc<dyn ObjectStore>, memory_bytes: usize) -> Tier {
+    pub fn new(store: Arc<dyn ObjectStore>, memory_bytes: usize) -> TierReader {
         let of_bundles = memory_bytes / 4;
-        Tier {
+        TierReader {
             chunks: Cache::new(Arc::clone(&store), memory_bytes - of_bundles),
             bundles: Cache::new(store, of_bundles),
         }

@@ -91,9 +91,8 @@ async fn connect(
     is_public: bool,
 ) -> Result<Accepted<DuplexStream>, String> {
     let (near, far) = tokio::io::duplex(64 << 10);
-    let (near, address) = (std::sync::Mutex::new(Some(near)), format!("{host}:1"));
-    let connecting =
-        client.connect(&address, || std::future::ready(Ok(near.lock().unwrap().take().unwrap())));
+    let (near, address) = (parking_lot::Mutex::new(Some(near)), format!("{host}:1"));
+    let connecting = client.connect(&address, || std::future::ready(Ok(near.lock().take().unwrap())));
     let accepting = async {
         if is_public { server.accept_client(far, true).await } else { server.accept(far, true).await }
     };
@@ -165,9 +164,8 @@ async fn the_clients_port_shows_the_certificate_of_a_public_ca() {
     assert!(connect(&outside, &server, "b.example.com", true).await.is_ok());
     assert!(connect(&outside, &server, "b.example.com", false).await.is_err());
     let (near, far) = tokio::io::duplex(64 << 10);
-    let near = std::sync::Mutex::new(Some(near));
-    let browser =
-        outside.connect("b.example.com:1", || std::future::ready(Ok(near.lock().unwrap().take().unwrap())));
+    let near = parking_lot::Mutex::new(Some(near));
+    let browser = outside.connect("b.example.com:1", || std::future::ready(Ok(near.lock().take().unwrap())));
     assert!(tokio::join!(browser, server.accept_browser(far)).0.is_ok());
     for host in ["broker", "10.0.0.1"] {
         assert!(

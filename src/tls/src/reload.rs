@@ -1,8 +1,9 @@
 //! [`Tls`]: certificates from files that can be replaced while the process runs.
 
+use parking_lot::Mutex;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
@@ -97,7 +98,7 @@ impl Tls {
     /// Sets how often new connections look for replaced files, for all clones too. The default is 10 seconds.
     #[must_use]
     pub fn reload_interval(self, interval: Duration) -> Tls {
-        self.inner.checked().interval = interval;
+        self.inner.checked.lock().interval = interval;
         self
     }
 
@@ -157,13 +158,9 @@ impl Tls {
 }
 
 impl Inner {
-    fn checked(&self) -> std::sync::MutexGuard<'_, Checked> {
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns true to one caller in each interval.
     fn is_check_due(&self) -> bool {
-        let mut checked = self.checked();
+        let mut checked = self.checked.lock();
         let is_due = checked.at.elapsed() >= checked.interval;
         if is_due {
             checked.at = Instant::now();
@@ -174,19 +171,19 @@ impl Inner {
     /// Uses the files if they have changed and fit together.
     fn check(&self) {
         let hash = self.files.hash();
-        if self.checked().hash == hash {
+        if self.checked.lock().hash == hash {
             return;
         }
         // Files that cannot be used yet are tried again: a certificate may become valid in a moment.
         match self.files.load() {
             Ok(loaded) => {
-                self.checked().hash = hash;
+                self.checked.lock().hash = hash;
                 self.loaded.store(Arc::new(loaded));
                 let ca_file = self.files.ca.as_ref().map(|ca| tracing::field::display(ca.display()));
                 tracing::info!(ca_file, "the TLS files were replaced and are in use");
             }
             Err(error) => {
-                if self.checked().refused.replace(hash) != Some(hash) {
+                if self.checked.lock().refused.replace(hash) != Some(hash) {
                     tracing::error!(%error, "the new TLS files cannot be used; the old ones stay in use");
                 }
             }

@@ -102,9 +102,8 @@ async fn talk(client: &Tls, server: &Tls, address: &str, only_servers: bool) -> 
     };
     let (near, far) = tokio::io::duplex(64 << 10);
     let serving = tokio::spawn(serve(far));
-    let near = std::sync::Mutex::new(Some(near));
-    let mut stream =
-        client.connect(address, || std::future::ready(Ok(near.lock().unwrap().take().unwrap()))).await?;
+    let near = parking_lot::Mutex::new(Some(near));
+    let mut stream = client.connect(address, || std::future::ready(Ok(near.lock().take().unwrap()))).await?;
     stream.write_u8(7).await?;
     stream.flush().await?;
     let answer = stream.read_u8().await.map(|byte| assert_eq!(byte, 7));

@@ -46,7 +46,7 @@ fn newest(
 
 impl Recoveries {
     fn newest_access(&self, image: &MetadataImage) -> Option<Newest> {
-        let received = self.lock();
+        let received = self.received.lock();
         let current = received.reports.iter().filter(|(id, report)| report.is_current(image, **id));
         let reports = current.filter_map(|(id, report)| Some((*id, report.access.as_ref()?))).collect();
         let forced = image.access().restoring().filter(|at| at.forced).map(|at| at.copy);

@@ -10,7 +10,7 @@ use crate::quorum::Quorum;
 use crate::router::was_not_sent;
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::metadata::command::PutController;
 use thalweg_core::metadata::limits::MAX_CONTROLLERS;
@@ -52,7 +52,7 @@ pub struct Voters {
     /// Locked while the members and their addresses in the metadata change together.
     changing: Arc<Mutex<()>>,
     /// The change that the holder of the lock is making.
-    requested: Arc<std::sync::Mutex<Option<VoterChange>>>,
+    requested: Arc<parking_lot::Mutex<Option<VoterChange>>>,
 }
 
 /// A requested change of the voters.
@@ -64,13 +64,13 @@ enum VoterChange {
 
 /// Holds the lock for a requested change.
 struct ChangeGuard<'a> {
-    requested: &'a std::sync::Mutex<Option<VoterChange>>,
+    requested: &'a parking_lot::Mutex<Option<VoterChange>>,
     _changing: tokio::sync::MutexGuard<'a, ()>,
 }
 
 impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
-        *self.requested.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.requested.lock() = None;
     }
 }
 
@@ -96,7 +96,7 @@ impl Voters {
     /// Takes the same lock for the change `wanted`. If this same change is already in progress, waits until
     /// it ends: the caller has probably lost the answer to its first attempt and tries again.
     async fn begin_change(&self, wanted: VoterChange) -> Result<ChangeGuard<'_>, ApiError> {
-        let asked = || self.requested.lock().unwrap_or_else(PoisonError::into_inner);
+        let asked = || self.requested.lock();
         let is_under_way = asked().as_ref() == Some(&wanted);
         let limit = if is_under_way { self.catch_up + OTHER_CHANGE_WAIT } else { OTHER_CHANGE_WAIT };
         let changing = self.lock_changes_within(limit).await?;

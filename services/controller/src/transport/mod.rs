@@ -17,9 +17,10 @@ use crate::quorum::Outcome;
 use crate::state_machine::Published;
 use bytes::Bytes;
 use hello::Founding;
+use parking_lot::Mutex;
 use peer_stream::PeerStream;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use thalweg_core::NodeId;
 use thalweg_core::backoff::Backoff;
@@ -82,7 +83,7 @@ impl Links {
 
     /// Stores the reason of a refusal. Returns whether it has changed.
     fn note_refusal(&self, peer: NodeId, why: Option<String>) -> bool {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.refusals.lock();
         match why {
             Some(why) => refusals.insert(peer, why.clone()).is_none_or(|before| before != why),
             None => refusals.remove(&peer).is_some(),
@@ -115,7 +116,7 @@ impl Transport for GrpcTransport {
             }
             return;
         }
-        let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streams = self.streams.lock();
         let key = (to, class as u8);
         if !streams.contains_key(&key) {
             // Members of the group change. Dropping a stream ends its task.

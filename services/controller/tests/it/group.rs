@@ -1,13 +1,14 @@
 //! Runs several controllers in one process. Each has its own runtime, so that a test can kill it at any
 //! point.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -69,7 +70,7 @@ fn pair(one: u64, other: u64) -> (u64, u64) {
 impl Net {
     /// Cuts a controller off from the given others.
     pub fn isolate(&self, node: u64, others: &[u64]) {
-        let mut cuts = self.0.lock().unwrap();
+        let mut cuts = self.0.lock();
         for other in others.iter().filter(|other| **other != node) {
             cuts.cut.insert(pair(node, *other));
             *cuts.times.entry(pair(node, *other)).or_default() += 1;
@@ -77,11 +78,11 @@ impl Net {
     }
 
     pub fn heal(&self) {
-        self.0.lock().unwrap().cut.clear();
+        self.0.lock().cut.clear();
     }
 
     fn state(&self, link: (u64, u64)) -> (bool, u64) {
-        let cuts = self.0.lock().unwrap();
+        let cuts = self.0.lock();
         (cuts.cut.contains(&link), cuts.times.get(&link).copied().unwrap_or(0))
     }
 

@@ -1,7 +1,8 @@
 //! A Thalweg cluster in memory, for the operator's tests.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use thalweg_client::NewTopic;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{AccessRule, Principal, Quota, TokenId, token_id, token_text};
@@ -55,7 +56,7 @@ impl FakeThalweg {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     pub fn join(&self, id: i32, replicas: u32) {

@@ -5,7 +5,7 @@
 //! the number of threads. Threads only wait for the computations of others, never for I/O or a peer.
 
 use super::{Compression, InflateError};
-use std::sync::{Condvar, Mutex, PoisonError};
+use parking_lot::{Condvar, Mutex};
 
 /// The maximum decompressed size of a batch without a permit: 8 MiB.
 pub const INFLATED_BYTES_WITHOUT_PERMIT: usize = 8 << 20;
@@ -64,9 +64,8 @@ impl Permits {
     }
 
     fn take(&self) -> LargePermit<'_> {
-        // The counter is valid even if a thread has panicked.
-        let left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut left = self.freed.wait_while(left, |left| *left == 0).unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.left.lock();
+        self.freed.wait_while(&mut left, |left| *left == 0);
         *left -= 1;
         LargePermit(self)
     }
@@ -74,7 +73,7 @@ impl Permits {
 
 impl Drop for LargePermit<'_> {
     fn drop(&mut self) {
-        *self.0.left.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+        *self.0.left.lock() += 1;
         self.0.freed.notify_one();
     }
 }
@@ -101,7 +100,7 @@ mod tests {
             }
         });
         assert!(most.into_inner() <= 2);
-        assert_eq!(*permits.left.lock().unwrap(), 2);
+        assert_eq!(*permits.left.lock(), 2);
     }
 
     #[test]

@@ -171,7 +171,7 @@ impl TopicImage {
     }
 
     /// Whether the topic uploads its records to the object store, or has done so.
-    pub fn uses_store(&self) -> bool {
+    pub fn uses_tier(&self) -> bool {
         // A topic whose settings have never changed needs no look at its partitions.
         self.config.remote_storage_enable
             || (self.configured > MetadataVersion(0) && self.partitions.iter().any(|one| one.tier.is_some()))

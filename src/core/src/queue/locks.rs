@@ -2,7 +2,7 @@
 
 use super::orders::TOO_MANY_RANGES;
 use super::partition::{Partition, Step};
-use super::runs::{Company, Held, Holder, Run, State};
+use super::runs::{DeliveryMode, Held, Holder, Run, State};
 use super::state::{Queue, Time};
 use crate::group::assignor::TopicIdPartition;
 use std::ops::{Bound, Range};
@@ -74,35 +74,36 @@ impl Queue {
     ) -> Vec<Grant> {
         let (worker, mut grants) = (request.holder.worker, Vec::new());
         let held = self.workers.held(worker);
-        if held[Company::Alone as usize] > 0 {
+        if held[DeliveryMode::Alone as usize] > 0 {
             return grants;
         }
-        if let Some(at) = self.next_available(Company::Alone, &is_wanted) {
+        if let Some(at) = self.next_available(DeliveryMode::Alone, &is_wanted) {
             let draining = *self
                 .draining
                 .get_or_insert(Draining { worker, until: Some(now.steady + self.settings.lock) });
             if held == Held::default() || draining.until.is_none() {
                 self.draining = None;
-                self.lock_in(at, Company::Alone, &mut request, now, &mut grants);
+                self.lock_in(at, DeliveryMode::Alone, &mut request, now, &mut grants);
                 return grants;
             }
             if draining.worker == worker {
                 return grants;
             }
-        } else if self.available[Company::Alone as usize].is_empty() {
+        } else if self.available[DeliveryMode::Alone as usize].is_empty() {
             self.draining = None;
         }
-        if let Some(at) =
-            self.next_available(Company::Single, &is_wanted).filter(|_| held[Company::Single as usize] == 0)
+        if let Some(at) = self
+            .next_available(DeliveryMode::Single, &is_wanted)
+            .filter(|_| held[DeliveryMode::Single as usize] == 0)
         {
-            self.lock_in(at, Company::Single, &mut request, now, &mut grants);
+            self.lock_in(at, DeliveryMode::Single, &mut request, now, &mut grants);
         }
         while request.max_records > 0
             && request.max_bytes > 0
-            && let Some(at) = self.next_available(Company::Any, &is_wanted)
+            && let Some(at) = self.next_available(DeliveryMode::Any, &is_wanted)
         {
             self.last_served = Some(at);
-            self.lock_in(at, Company::Any, &mut request, now, &mut grants);
+            self.lock_in(at, DeliveryMode::Any, &mut request, now, &mut grants);
         }
         grants
     }
@@ -123,13 +124,13 @@ impl Queue {
         ))
     }
 
-    /// The next partition with a record for this company. The partitions take turns.
+    /// The next partition with a record for this mode. The partitions take turns.
     fn next_available(
         &self,
-        company: Company,
+        mode: DeliveryMode,
         is_wanted: impl Fn(TopicIdPartition) -> bool,
     ) -> Option<TopicIdPartition> {
-        let all = &self.available[company as usize];
+        let all = &self.available[mode as usize];
         let later = all.range((self.last_served.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         later.chain(all).copied().find(|at| is_wanted(*at))
     }
@@ -137,12 +138,12 @@ impl Queue {
     fn lock_in(
         &mut self,
         at: TopicIdPartition,
-        company: Company,
+        mode: DeliveryMode,
         request: &mut LockRequest,
         now: Time,
         grants: &mut Vec<Grant>,
     ) {
-        let Some(mut grant) = self.change(at, now, |partition, step| partition.lock(company, request, step))
+        let Some(mut grant) = self.change(at, now, |partition, step| partition.lock(mode, request, step))
         else {
             return;
         };
@@ -155,17 +156,17 @@ impl Queue {
 }
 
 impl Partition {
-    /// Locks the first records that are offered in this company, and subtracts them from the request.
-    fn lock(&mut self, company: Company, request: &mut LockRequest, step: &mut Step<'_>) -> Grant {
+    /// Locks the first records that are offered in this mode, and subtracts them from the request.
+    fn lock(&mut self, mode: DeliveryMode, request: &mut LockRequest, step: &mut Step<'_>) -> Grant {
         let (mut ranges, duration) =
             (Vec::<LockedRange>::new(), request.duration.unwrap_or(step.settings.lock));
         let state =
-            State::Locked { holder: request.holder, until: step.now.steady + duration, duration, company };
-        let most = if company == Company::Any { request.max_records } else { 1 };
+            State::Locked { holder: request.holder, until: step.now.steady + duration, duration, mode };
+        let most = if mode == DeliveryMode::Any { request.max_records } else { 1 };
         let mut left = most.min(step.settings.max_locks - self.runs.counts().locked);
         while left > 0
             && request.max_bytes > 0
-            && let Some((first, run)) = self.runs.offered(company)
+            && let Some((first, run)) = self.runs.offered(mode)
         {
             let size = i64::from(run.record_bytes.max(1));
             let fitting = if run.key.is_some() { 1 } else { (request.max_bytes + size - 1) / size };

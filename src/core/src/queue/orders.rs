@@ -2,7 +2,7 @@
 //! dead records.
 
 use super::partition::{DeadRange, Event, Partition, Step};
-use super::runs::{Company, Counts, Run, State};
+use super::runs::{Counts, DeliveryMode, Run, State};
 use super::settings::Start;
 use super::state::{Queue, Time};
 use super::{MAX_DEAD_RANGES, MAX_RANGES};
@@ -263,7 +263,7 @@ impl Queue {
 impl Partition {
     /// Whether all known records wait for earlier ones with their keys, so that only a scan can find work.
     fn is_held_back_by_keys(&self, step: &Step<'_>) -> bool {
-        let is_offered = Company::ALL.iter().any(|company| self.runs.offered(*company).is_some());
+        let is_offered = DeliveryMode::ALL.iter().any(|mode| self.runs.offered(*mode).is_some());
         step.settings.is_ordered && !is_offered && self.runs.counts().locked < step.settings.max_locks
     }
 
@@ -343,7 +343,8 @@ impl Partition {
         for Scanned { offsets, key, timestamp, record_bytes } in result.records {
             if cursor.next <= offsets.start && offsets.start < offsets.end && offsets.end <= result.next {
                 cursor.next = offsets.end;
-                let (state, key) = (State::Ready(Company::Any), key.filter(|_| step.settings.is_ordered));
+                let (state, key) =
+                    (State::Ready(DeliveryMode::Any), key.filter(|_| step.settings.is_ordered));
                 let run = Run {
                     end: offsets.end,
                     state,

@@ -3,7 +3,7 @@
 use super::MAX_REASON_BYTES;
 use super::orders::Progress;
 use super::pages::{PAGE_OFFSETS, Pages, offsets_of};
-use super::runs::{Company, Counts, Holder, Run, Runs, State, Workers};
+use super::runs::{Counts, DeliveryMode, Holder, Run, Runs, State, Workers};
 use super::settings::Settings;
 use super::state::Time;
 use super::stored::{Cursor, Page, QueueChange};
@@ -120,10 +120,10 @@ impl Step<'_> {
     /// The state in which a run waits for a worker.
     fn ready(&self, run: &Run) -> State {
         State::Ready(match run.deliveries {
-            _ if !run.was_lost => Company::Any,
-            count if count.saturating_add(1) >= self.settings.max_deliveries => Company::Alone,
-            count if count >= 2 => Company::Single,
-            _ => Company::Any,
+            _ if !run.was_lost => DeliveryMode::Any,
+            count if count.saturating_add(1) >= self.settings.max_deliveries => DeliveryMode::Alone,
+            count if count >= 2 => DeliveryMode::Single,
+            _ => DeliveryMode::Any,
         })
     }
 }
@@ -332,8 +332,13 @@ impl Partition {
 
     /// Lets dead records be delivered again. Returns their number.
     pub(super) fn retry_dead(&mut self, range: Range<i64>, step: &mut Step<'_>) -> i64 {
-        let again =
-            |run| Run { state: State::Ready(Company::Any), deliveries: 0, lock: 0, was_lost: false, ..run };
+        let again = |run| Run {
+            state: State::Ready(DeliveryMode::Any),
+            deliveries: 0,
+            lock: 0,
+            was_lost: false,
+            ..run
+        };
         self.replace_all(
             range,
             step,
@@ -389,10 +394,10 @@ fn after(run: Run, outcome: Outcome<'_>, step: &Step<'_>) -> Option<Run> {
             return Some(Run { state: dead(&explained("rejected", reason)), lock: 0, ..run });
         }
         Outcome::Renew(wanted) => {
-            let State::Locked { holder, duration, company, .. } = run.state else { return Some(run) };
+            let State::Locked { holder, duration, mode, .. } = run.state else { return Some(run) };
             let duration = wanted.unwrap_or(duration);
             return Some(Run {
-                state: State::Locked { holder, until: step.now.steady + duration, duration, company },
+                state: State::Locked { holder, until: step.now.steady + duration, duration, mode },
                 ..run
             });
         }

@@ -25,10 +25,10 @@ impl Holder {
     }
 }
 
-/// With which other records a worker may get a record. A worker that dies loses all its locks, so a record that may
-/// have killed workers is separated from others.
+/// Says which other records a worker may hold together with a record. A worker that crashes loses all its
+/// locks, so a record that may have crashed workers is separated from others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Company {
+pub(super) enum DeliveryMode {
     /// With all others.
     Any,
     /// With no other record of this kind.
@@ -37,17 +37,17 @@ pub(super) enum Company {
     Alone,
 }
 
-impl Company {
-    pub(super) const ALL: [Company; 3] = [Company::Any, Company::Single, Company::Alone];
+impl DeliveryMode {
+    pub(super) const ALL: [DeliveryMode; 3] = [DeliveryMode::Any, DeliveryMode::Single, DeliveryMode::Alone];
 }
 
 /// The state of records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum State {
     /// They wait for a worker.
-    Ready(Company),
+    Ready(DeliveryMode),
     /// A worker has them.
-    Locked { holder: Holder, until: Duration, duration: Duration, company: Company },
+    Locked { holder: Holder, until: Duration, duration: Duration, mode: DeliveryMode },
     /// They wait for the end of a pause.
     Paused { until: Duration, pause: Duration },
     /// They are not delivered any more.
@@ -88,7 +88,7 @@ pub struct Counts {
     pub uncopied: i64,
 }
 
-/// The locked records of one worker, for each [`Company`].
+/// The locked records of one worker, for each [`DeliveryMode`].
 pub(super) type Held = [i64; 3];
 
 /// The locked records of each worker that has some.
@@ -100,9 +100,9 @@ impl Workers {
         self.0.get(&worker).copied().unwrap_or_default()
     }
 
-    fn count(&mut self, worker: u64, company: Company, records: i64) {
+    fn count(&mut self, worker: u64, mode: DeliveryMode, records: i64) {
         let held = self.0.entry(worker).or_default();
-        held[company as usize] += records;
+        held[mode as usize] += records;
         if *held == Held::default() {
             self.0.remove(&worker);
         }
@@ -117,7 +117,7 @@ pub(super) struct Runs {
     /// The dead runs without and with a copy.
     dead: [BTreeMap<i64, Run>; 2],
     counts: Counts,
-    /// The ready runs whose first record may be delivered now, for each [`Company`].
+    /// The ready runs whose first record may be delivered now, for each [`DeliveryMode`].
     offered: [BTreeSet<i64>; 3],
     locked: BTreeSet<i64>,
     /// The ends of locks and pauses.
@@ -140,9 +140,9 @@ impl Runs {
         self.live.first_key_value().map(|(first, run)| (*first, run))
     }
 
-    /// The first run that may be delivered in this company.
-    pub(super) fn offered(&self, company: Company) -> Option<(i64, &Run)> {
-        let first = *self.offered[company as usize].first()?;
+    /// The first run that may be delivered in this mode.
+    pub(super) fn offered(&self, mode: DeliveryMode) -> Option<(i64, &Run)> {
+        let first = *self.offered[mode as usize].first()?;
         Some((first, self.live.get(&first)?))
     }
 
@@ -221,13 +221,13 @@ impl Runs {
         // The first run of the key may change.
         self.offer_first_of(run.key, false);
         match run.state {
-            State::Ready(company) => {
+            State::Ready(mode) => {
                 self.counts.ready += records;
-                set(&mut self.offered[company as usize], first, adds && run.key.is_none());
+                set(&mut self.offered[mode as usize], first, adds && run.key.is_none());
             }
-            State::Locked { holder, until, company, .. } => {
+            State::Locked { holder, until, mode, .. } => {
                 self.counts.locked += records;
-                workers.count(holder.worker, company, records);
+                workers.count(holder.worker, mode, records);
                 set(&mut self.locked, first, adds);
                 set(&mut self.timers, (until, first), adds);
             }
@@ -251,8 +251,8 @@ impl Runs {
         let Some(key) = key else { return };
         let first = self.by_key.range((key, false, i64::MIN)..=(key, true, i64::MAX)).next();
         let Some((_, _, first)) = first else { return };
-        if let Some(Run { state: State::Ready(company), .. }) = self.live.get(first) {
-            let offered = &mut self.offered[*company as usize];
+        if let Some(Run { state: State::Ready(mode), .. }) = self.live.get(first) {
+            let offered = &mut self.offered[*mode as usize];
             let _ = if is_offered { offered.insert(*first) } else { offered.remove(first) };
         }
     }

@@ -4,7 +4,7 @@ use super::MAX_TOPICS;
 use super::locks::Draining;
 use super::orders::Progress;
 use super::partition::{DeadRange, Event, Outcome, Owner, Partition, PartitionSummary, Settled, Step};
-use super::runs::{Company, Holder, Run, Workers};
+use super::runs::{DeliveryMode, Holder, Run, Workers};
 use super::settings::{DEAD_LETTER_TOPIC, Key, ORDER_BY_KEY, Settings};
 use super::stored::{Cursor, Page, QueueChange, QueueValue};
 use crate::access::Reader;
@@ -48,7 +48,7 @@ pub struct Queue {
     pub(super) last_served: Option<TopicIdPartition>,
     last_version: u64,
     ranges: usize,
-    /// The partitions with a record to deliver, for each [`Company`].
+    /// The partitions with a record to deliver, for each [`DeliveryMode`].
     pub(super) available: [Partitions; 3],
     /// The partitions that deliver nothing because of a limit.
     pub(super) limited: Partitions,
@@ -448,7 +448,7 @@ impl Queue {
         };
         let (runs, progress) = (&partition.runs, &partition.progress);
         let has_room = runs.counts().locked < self.settings.max_locks;
-        let offered = Company::ALL.map(|company| runs.offered(company).is_some());
+        let offered = DeliveryMode::ALL.map(|mode| runs.offered(mode).is_some());
         for (available, is_offered) in self.available.iter_mut().zip(offered) {
             set(available, is_served && is_offered && has_room && !progress.is_unreadable());
         }

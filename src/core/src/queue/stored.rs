@@ -4,7 +4,7 @@
 //! cursor that advances, and after one that goes back. So each prefix of the log is a state that loses no record.
 
 use super::pages::{PAGE_OFFSETS, offsets_of};
-use super::runs::{Company, Holder, Run, State};
+use super::runs::{DeliveryMode, Holder, Run, State};
 use super::state::Time;
 use super::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES};
 use crate::access::Reader as Caller;
@@ -240,14 +240,14 @@ fn read_run(
     let lock =
         (flags & HAS_LOCK != 0).then(|| bytes.take().map(u64::from_be_bytes)).transpose()?.unwrap_or(0);
     let state = match flags & STATE_BITS {
-        READY => State::Ready(Company::Any),
+        READY => State::Ready(DeliveryMode::Any),
         LOCKED => {
             let holder = Holder {
                 worker: u64::from_be_bytes(bytes.take()?),
                 session: u64::from_be_bytes(bytes.take()?),
             };
             let duration = Duration::from_millis(bytes.varint()? as u64).min(*LOCK_DURATIONS.end());
-            State::Locked { holder, until: now.steady + duration, duration, company: Company::Any }
+            State::Locked { holder, until: now.steady + duration, duration, mode: DeliveryMode::Any }
         }
         PAUSED => {
             let left =

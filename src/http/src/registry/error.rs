@@ -12,7 +12,7 @@ use tonic::body::Body;
 /// Why a request has failed.
 #[derive(Debug)]
 pub(crate) struct RegistryError {
-    /// The HTTP status, perhaps with two more digits.
+    /// Confluent's error code, such as 404 or 40401.
     pub(super) code: u16,
     pub(super) message: String,
 }

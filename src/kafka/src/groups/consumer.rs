@@ -7,7 +7,7 @@ use crate::session::Call;
 use kafka_wire::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_wire_core::{StrBytes, Uuid};
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::MemberEpoch;
@@ -36,8 +36,7 @@ impl LastMember {
         member_id: &str,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> (Option<v1::GroupSubscription>, Option<u32>) {
-        // Each field is valid by itself, so a poisoned lock still guards valid data.
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.member_id != member_id || request.member_epoch == MemberEpoch::JOIN.0 {
             *known = Known { member_id: member_id.to_owned(), ..Known::default() };
         }

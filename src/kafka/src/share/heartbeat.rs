@@ -1,6 +1,5 @@
 //! ShareGroupHeartbeat.
 
-use super::sessions::lock;
 use crate::codes;
 use crate::groups::{client_id, uuid};
 use crate::session::Call;
@@ -31,7 +30,7 @@ pub(crate) async fn heartbeat(
     let (key, member_epoch) =
         ((request.group_id.to_string(), request.member_id.to_string()), request.member_epoch);
     let topics = {
-        let mut known = lock(&call.share.subscription);
+        let mut known = call.share.subscription.lock();
         if let Some(names) = &request.subscribed_topic_names {
             // No topic can have another name, and the coordinator would refuse it.
             *known = Some((

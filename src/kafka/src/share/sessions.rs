@@ -3,10 +3,11 @@
 
 use crate::codes;
 use crate::session::{Call, Settings};
+use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::access::Reader;
 use thalweg_core::queue::Holder;
 
@@ -73,8 +74,8 @@ impl OfConnection {
 
 impl Drop for OfConnection {
     fn drop(&mut self) {
-        let mut all = lock(&self.settings.share_sessions.0);
-        for (key, opening) in &*lock(&self.opened) {
+        let mut all = self.settings.share_sessions.0.lock();
+        for (key, opening) in &*self.opened.lock() {
             if all.is_open(key, *opening) {
                 all.remove(key);
             }
@@ -102,7 +103,7 @@ pub(super) fn step(
     added: &[Partition],
     forgotten: &[Partition],
 ) -> Result<Step, i16> {
-    let (caller, mut all) = (call.operations.reader(), lock(&call.settings.share_sessions.0));
+    let (caller, mut all) = (call.operations.reader(), call.settings.share_sessions.0.lock());
     if all
         .sessions
         .get(key)
@@ -141,7 +142,7 @@ pub(super) fn step(
 
 /// A new session. It takes over the locks of the member's session, if that still exists.
 fn open(call: &Call, all: &mut All, key: &Key) -> Result<Session, i16> {
-    let (before, mut opened) = (all.remove(key), lock(&call.share.opened));
+    let (before, mut opened) = (all.remove(key), call.share.opened.lock());
     opened.retain(|key, opening| all.is_open(key, *opening));
     if all.sessions.len() >= MAX_SESSIONS.0 || opened.len() >= MAX_SESSIONS.1 {
         return Err(codes::SHARE_SESSION_LIMIT_REACHED);
@@ -163,11 +164,6 @@ fn open(call: &Call, all: &mut All, key: &Key) -> Result<Session, i16> {
         opening: all.last_opening,
         guard,
     })
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code panics halfway through a change.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for ShareSessions {

@@ -25,10 +25,11 @@ pub(crate) use frame::{Frame, JournaledRecords};
 
 use crate::error::StorageError;
 use crate::storage::{LogFile, OpenMode, Storage};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::TopicPartition;
 
 /// The files of the two halves in each data directory.
@@ -86,7 +87,7 @@ pub(crate) struct JournalContent {
 
 impl std::fmt::Debug for Journal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let state = self.state();
+        let state = self.state.lock();
         let mut out = f.debug_struct("Journal");
         out.field("dir", &self.dir).field("position", &state.halves[state.current].position);
         out.finish_non_exhaustive()
@@ -120,11 +121,6 @@ impl Journal {
         Journal { storage, dir: dir.to_owned(), max_bytes, state: Mutex::new(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        // The state is consistent between any two statements.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reads the frames of the previous process. Call this before the first write.
     pub fn read(&self) -> Result<JournalContent, StorageError> {
         let (mut found, mut generations) = (JournalContent::default(), Vec::new());
@@ -149,7 +145,7 @@ impl Journal {
             generations.reverse();
         }
         if let Some((_, newest, _)) = generations.last() {
-            self.state().newest = *newest;
+            self.state.lock().newest = *newest;
         }
         for (partition, piece) in generations.into_iter().flat_map(|(.., entries)| entries) {
             match piece {
@@ -163,7 +159,7 @@ impl Journal {
     /// Empties the journal. All logs must be stable without it, and nothing may be written to them meanwhile.
     /// The older half is emptied first, because the newer half says which of its records to ignore.
     pub fn clear(&self) -> Result<(), StorageError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for at in [1 - state.newest, state.newest] {
             let (half, path) = (&mut state.halves[at], self.dir.join(FILES[at]));
             let io = |err| StorageError::io("empty", &path, err);
@@ -182,7 +178,7 @@ impl Journal {
 
     /// Whether the journal takes frames. It does not while both halves are full.
     pub fn is_open(&self) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let is_full = state.halves[state.current].position >= self.max_bytes;
         !state.has_failed && (!is_full || state.halves[1 - state.current].unsynced.is_empty())
     }
@@ -190,7 +186,7 @@ impl Journal {
     /// Called periodically. Switches to the other half, so that the logs in this one are synced by
     /// themselves. Also allows writes again after an error. Returns whether logs must be synced.
     pub fn switch_half(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.has_failed = false;
         state.switch_half();
         !state.halves[1 - state.current].unsynced.is_empty()
@@ -199,7 +195,7 @@ impl Journal {
     /// Writes a frame and syncs it. After an error the frame does not count as written. A failed sync is
     /// final for the disk, and the caller must handle it.
     pub fn write(&self, frame: &mut Frame) -> Result<(), WriteError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.halves[state.current].position >= self.max_bytes {
             state.switch_half();
         }
@@ -269,21 +265,21 @@ impl Journal {
 
     /// Notes that the log's segments are stable up to the flushed offset.
     pub fn segments_synced(&self, partition: &TopicPartition) {
-        for half in &mut self.state().halves {
+        for half in &mut self.state.lock().halves {
             half.unsynced.remove(partition);
         }
     }
 
     /// At most `most` logs that prevent the other half from being reused.
     pub fn unsynced_logs(&self, most: usize) -> Vec<TopicPartition> {
-        let state = self.state();
+        let state = self.state.lock();
         state.halves[1 - state.current].unsynced.iter().take(most).cloned().collect()
     }
 
     /// Makes sure that a crash does not restore any present record of these logs. Their segments must be
     /// stable or deleted. Does no I/O if the journal has no records of them.
     pub fn forget(&self, partitions: &[&TopicPartition]) -> Result<(), WriteError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut frame = Frame::default();
         let is_known = |name: &TopicPartition| state.halves.iter().any(|half| half.known.contains(name));
         partitions.iter().filter(|name| is_known(name)).for_each(|name| frame.forget(name));

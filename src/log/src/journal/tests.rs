@@ -208,7 +208,7 @@ fn a_torn_frame_ends_it_and_a_damaged_one_is_told() {
     let mut ends = Vec::new();
     for n in 0..3 {
         journal.write(&mut frame(&[(0, n, &[n as u8; 100])])).unwrap();
-        ends.push(journal.state().halves[0].position);
+        ends.push(journal.state.lock().halves[0].position);
     }
     overwrite(&sim, ends[1] + 50, b"!");
     assert_eq!(

@@ -247,7 +247,7 @@ impl Log {
         if self.undecided.are_aborts_written() {
             return;
         }
-        let appender = self.appender();
+        let appender = self.appender.lock();
         if self.check_writable().is_ok() {
             self.write_aborts(&appender);
             drop(appender);

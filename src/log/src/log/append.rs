@@ -89,7 +89,7 @@ impl Log {
     ) -> Result<Appended, AppendError> {
         let config = self.config();
         self.make_room_for_files();
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         let base = self.next_offset(&mut appender, batch.header().last_offset_delta, epoch, now)?;
         let stamped = stamp(batch, base, epoch, config.message_timestamp_type, wall);
         let header = &stamped.header;
@@ -128,12 +128,12 @@ impl Log {
 
     /// Checks the producer of a batch as an append would, and returns whether the log has the batch already.
     pub fn is_duplicate(&self, header: &BatchHeader, rules: SequenceRules) -> Result<bool, AppendError> {
-        Ok(self.appender().check_producer(header, rules)? != SequenceCheck::Accept)
+        Ok(self.appender.lock().check_producer(header, rules)? != SequenceCheck::Accept)
     }
 
     /// The sequence with which the producer's next batch in this epoch begins.
     pub fn next_sequence(&self, id: ProducerId, epoch: ProducerEpoch) -> Sequence {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let entry = appender.producers.get(id).filter(|entry| entry.producer_epoch == epoch);
         entry.and_then(|entry| entry.last_sequence()).map_or(Sequence(0), |last| last.advance(1))
     }
@@ -218,7 +218,7 @@ impl Log {
         let (headers, markers) = checked_headers(batches)?;
         let mut markers = markers.into_iter().peekable();
         self.make_room_for_files();
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         self.check_writable()?;
         self.check_fence(&appender, epoch, LogMode::Following)?;
         appender.now = appender.now.max(now);

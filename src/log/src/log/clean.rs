@@ -7,8 +7,8 @@ use crate::error::{ReadError, StorageError};
 use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::segment::{CleanedSegment, Segment, SwapFailure};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use thalweg_core::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// The value of the cleaned offset for a log that was never cleaned.
@@ -161,7 +161,7 @@ impl Log {
             return Ok(None);
         }
         let (segments, unsynced) = {
-            let appender = self.appender();
+            let appender = self.appender.lock();
             (self.segments(), appender.unsynced.first().map(|segment| segment.base()))
         };
         let bound = self.high_watermark().min(self.last_stable_offset()).min(self.flushed_offset());
@@ -209,7 +209,7 @@ impl Log {
 
     /// The last batch of each known producer. These batches must stay in the log.
     pub(crate) fn last_batches(&self) -> HashMap<ProducerId, LastBatch> {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let last = |entry: &ProducerEntry| {
             let epoch = entry.producer_epoch;
             let records = entry.batches.back().map(|batch| LastBatch::Records(epoch, batch.last_offset));
@@ -234,7 +234,7 @@ impl Log {
         }
         // After this log is deleted, another log may get a folder with the same name. The deletion takes this
         // lock.
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         if !self.may_clean(generation) {
             return Err(CleanError::Interrupted);
         }
@@ -243,7 +243,7 @@ impl Log {
 
     /// Deletes the files of a segment that is not needed, if this log still owns them.
     pub(crate) fn discard_cleaned(&self, cleaned: CleanedSegment) {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         if self.lifecycle() == Lifecycle::Open {
             self.volume.reclaimer.take_file(cleaned.discard());
         }
@@ -265,7 +265,7 @@ impl Log {
             self.discard_cleaned(cleaned);
             return Err(err.into());
         }
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let place = self.place_of(old).filter(|_| self.may_clean(generation));
         let Some(at) = place else {
             if self.lifecycle() == Lifecycle::Open {
@@ -283,7 +283,7 @@ impl Log {
         };
         {
             // A concurrent roll changes the list of segments too.
-            let appender = self.appender();
+            let appender = self.appender.lock();
             new.inherit_last_write(old);
             new.note_snapshot(old.last().and_then(|last| last.snapshot()));
             let mut segments = self.segments().to_vec();
@@ -322,7 +322,7 @@ impl Log {
 
     /// Notes, also on disk, that everything below `to` is cleaned.
     pub(crate) fn finish_cleaning(&self, to: Offset, generation: u64) -> Result<(), CleanError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         if !self.may_clean(generation) {
             return Err(CleanError::Interrupted);
         }

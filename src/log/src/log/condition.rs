@@ -1,8 +1,8 @@
 //! Tells whether anybody has written after the offset that a conditional write expects.
 
 use super::{AbortedWalk, Log, LogRead, ReadBound};
+use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 use thalweg_core::batch::BatchIter;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{LeaderEpoch, Offset};
@@ -14,7 +14,7 @@ const QUICK_BYTES: usize = 1 << 20;
 /// A quick look uses the disk only for so many offsets.
 const QUICK_OFFSETS: i64 = 1_000;
 
-/// What a range of offsets has. Markers and aborted transactions do not count.
+/// The contents of a range of offsets. Markers and aborted transactions do not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Found {
     /// No record.
@@ -25,9 +25,9 @@ pub enum Found {
     Undecided,
 }
 
-/// What [`Log::look_thoroughly`] has found out.
+/// The cached result of [`Log::look_thoroughly`].
 #[derive(Debug, Default)]
-pub(super) struct Looks {
+pub(super) struct ConditionCache {
     /// Held during a look, so that the next one can use its result.
     turn: Mutex<()>,
     /// Offsets without a record, in a leader epoch.
@@ -35,7 +35,8 @@ pub(super) struct Looks {
 }
 
 impl Log {
-    /// What these offsets have while the log leads in `epoch`. `None` if that cannot be found out quickly.
+    /// Checks whether the range contains a record. The log must lead in `epoch`. Returns `None` if the check
+    /// would have to read too much.
     pub fn look(&self, epoch: LeaderEpoch, offsets: Range<Offset>) -> Option<Found> {
         let (end, mut bytes) = (offsets.end, 0);
         let read = |from: Offset| {
@@ -52,12 +53,12 @@ impl Log {
     /// Like [`Log::look`], but reads as much as it must. A later `look` skips the offsets that it has passed. `None` if the
     /// log cannot be read.
     pub fn look_thoroughly(&self, epoch: LeaderEpoch, offsets: Range<Offset>) -> Option<Found> {
-        let _turn = self.looks.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.condition_cache.turn.lock();
         let (start, read) =
             (offsets.start, |from| self.read(from, QUICK_BYTES, ReadBound::LogEnd, true).ok());
         let (found, reached) = self.walk(epoch, offsets, read);
         if start < reached {
-            *self.looks.empty.lock().unwrap_or_else(PoisonError::into_inner) = Some((epoch, start..reached));
+            *self.condition_cache.empty.lock() = Some((epoch, start..reached));
         }
         found
     }
@@ -69,7 +70,7 @@ impl Log {
         Range { start: mut from, end }: Range<Offset>,
         mut read: impl FnMut(Offset) -> Option<LogRead>,
     ) -> (Option<Found>, Offset) {
-        let known = self.looks.empty.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.condition_cache.empty.lock().clone();
         if let Some((_, empty)) = known.filter(|(of, empty)| *of == epoch && empty.contains(&from)) {
             from = empty.end;
         }

@@ -12,10 +12,11 @@ use crate::journal::JournaledRecords;
 use crate::segment::{IntactBatches, Location, Segment};
 use crate::state_file;
 use crate::storage::OpenMode;
+use parking_lot::Mutex;
 use std::io::{self, IoSlice};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_core::batch::BatchIter;
 use thalweg_core::{LeaderEpoch, Offset};
 
@@ -147,13 +148,13 @@ impl Log {
     /// Moves the log's end to `to`, because the records up to there are lost. Their offsets are then not used
     /// again. They count as a missing segment: a read fails and names them. The log must follow in `epoch`.
     pub fn skip_lost(&self, to: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let (from, config) = (self.log_end_offset(), self.config());
         if to <= from {
             return Ok(());
         }
         {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             self.check_writable()?;
             self.check_fence(&appender, epoch, LogMode::Following)?;
             if appender.active.size() > 0 {
@@ -161,8 +162,8 @@ impl Log {
             }
         }
         self.flush()?;
-        let flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut appender = self.appender();
+        let flushing = self.flushing.lock();
+        let mut appender = self.appender.lock();
         self.check_fence(&appender, epoch, LogMode::Following)?;
         if self.log_end_offset() != from {
             return Err(AppendError::NotContinuous { expected: self.log_end_offset(), found: from });
@@ -208,7 +209,7 @@ impl Log {
         if self.cut.is_outdated.load(Ordering::Acquire) {
             return Ok(None);
         }
-        let mut known = self.cut.runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.cut.runs.lock();
         if known.is_none() {
             let mut runs = Vec::new();
             for (index, file) in self.report.cut_files.iter().enumerate() {

@@ -18,10 +18,10 @@ use crate::segment::{BatchScan, CleanedSegment, IntactBatches, Segment};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::batch::{BatchIter, BatchRef, check_crc, empty_batch};
-use thalweg_core::planted::{Bug, is_any_planted, planted};
+use thalweg_core::planted::{Bug, planted, safeguards_disabled};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 
 /// The place of the base offset in a batch.
@@ -55,7 +55,7 @@ impl Log {
     /// Whether no further record was committed since the log was recovered after a crash. Then another
     /// replica may have a few more records.
     pub fn is_unchanged_since_recovery(&self) -> bool {
-        self.high_watermark().get() <= self.recovered_end && !is_any_planted()
+        self.high_watermark().get() <= self.recovered_end && !safeguards_disabled()
     }
 
     /// Whether a broker may lead from this log without asking other replicas.
@@ -66,7 +66,7 @@ impl Log {
     /// Requires that other replicas confirm the log's end before a broker leads from it. For a new log of a
     /// partition that already existed.
     pub fn require_confirmation(&self) {
-        if !is_any_planted() {
+        if !safeguards_disabled() {
             self.unconfirmed.store(true, Ordering::Release);
             self.volume.ask_for_repair();
         }
@@ -106,12 +106,12 @@ impl Log {
 
     /// Whether a segment waits for its repair.
     pub fn has_damage(&self) -> bool {
-        !self.damage().is_empty()
+        !self.damaged.lock().is_empty()
     }
 
     /// The segments with records that cannot be read.
     pub fn damaged(&self) -> Vec<DamagedRange> {
-        let known = self.damage().clone();
+        let known = self.damaged.lock().clone();
         if known.is_empty() {
             return Vec::new();
         }
@@ -143,7 +143,7 @@ impl Log {
         match self.read(from, max_bytes, super::ReadBound::Stored, true) {
             Ok(read) if read.data.is_empty() => None,
             Ok(read) => {
-                let epochs = self.appender().epochs.epochs().clone();
+                let epochs = self.appender.lock().epochs.epochs().clone();
                 let mut at = from;
                 for batch in BatchIter::new(&read.data) {
                     match batch.map_err(|error| error.to_string()).and_then(|batch| check(&batch, &epochs)) {
@@ -165,7 +165,7 @@ impl Log {
     /// The path of the active segment, if no file is there. `None` also while the log's files are being
     /// changed.
     pub(crate) fn missing_active_segment(&self) -> Result<Option<PathBuf>, StorageError> {
-        let Ok(_maintenance) = self.maintenance.try_lock() else { return Ok(None) };
+        let Some(_maintenance) = self.maintenance.try_lock() else { return Ok(None) };
         let segments = self.segments();
         let Some(active) = segments.last().filter(|_| self.lifecycle() == Lifecycle::Open) else {
             return Ok(None);
@@ -187,7 +187,7 @@ impl Log {
             at.and_then(|at| Some((at, Arc::clone(&segments[at]), segments.get(at + 1)?.base())))
         else {
             // Retention or a truncation removed the segment.
-            self.damage().remove(&base);
+            self.damaged.lock().remove(&base);
             return Ok(None);
         };
         if !self.claim_cleaning() {
@@ -225,16 +225,16 @@ impl Log {
 
     /// The base offset of the first damaged segment.
     pub(super) fn first_damaged(&self) -> Option<Offset> {
-        self.damage().keys().next().copied()
+        self.damaged.lock().keys().next().copied()
     }
 
     /// Forgets the damage of segments that were removed.
     pub(super) fn forget_damage_below(&self, first: Offset) {
-        self.damage().retain(|base, _| *base >= first);
+        self.damaged.lock().retain(|base, _| *base >= first);
     }
 
     pub(super) fn is_damaged_at(&self, base: Offset) -> bool {
-        self.damage().contains_key(&base)
+        self.damaged.lock().contains_key(&base)
     }
 
     /// The error for a read at `from` in the damaged segment at `base`.
@@ -242,7 +242,7 @@ impl Log {
         let segments = self.segments();
         let next = segments.partition_point(|segment| segment.base() <= base);
         let end = segments.get(next).map_or(self.log_end_offset(), |next| next.base());
-        let reason = self.damage().get(&base).cloned().unwrap_or_default();
+        let reason = self.damaged.lock().get(&base).cloned().unwrap_or_default();
         ReadError::Damaged {
             partition: self.topic_partition().clone(),
             from,
@@ -296,7 +296,7 @@ impl Log {
         if planted(Bug::ReadsSkipGaps) || planted(Bug::DamageIsServed) {
             return;
         }
-        if self.damage().insert(base, reason.to_owned()).is_none() {
+        if self.damaged.lock().insert(base, reason.to_owned()).is_none() {
             tracing::error!(
                 partition = %self.topic_partition(), segment = %base, reason,
                 "a stored segment is damaged or missing; it is to be copied again from another replica"
@@ -307,8 +307,8 @@ impl Log {
 
     /// Closes the active segment if its base offset is `base`, because only closed segments can be replaced.
     fn close_segment(&self, base: Offset) -> Result<(), StorageError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut appender = self.appender();
+        let _maintenance = self.maintenance.lock();
+        let mut appender = self.appender.lock();
         self.check_writable()?;
         if appender.active.base() == base && base < self.log_end_offset() {
             self.roll(&mut appender, &self.config())?;
@@ -318,8 +318,8 @@ impl Log {
 
     /// Reads the producer state again if it lacks the batches of a segment that was damaged.
     fn complete_producers(&self) -> Result<(), ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut appender = self.appender();
+        let _maintenance = self.maintenance.lock();
+        let mut appender = self.appender.lock();
         if !appender.producers.is_incomplete() || self.lifecycle() != Lifecycle::Open {
             return Ok(());
         }
@@ -334,11 +334,6 @@ impl Log {
             CleanError::Storage(err) | CleanError::Read(ReadError::Storage(err)) => err,
             err => StorageError::io("repair", &self.location.dir, std::io::Error::other(err.to_string())),
         }
-    }
-
-    fn damage(&self) -> MutexGuard<'_, BTreeMap<Offset, String>> {
-        // The map is consistent between any two statements.
-        self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -425,7 +420,7 @@ impl SegmentRepair {
     /// records. Transactions whose markers are among them get new ones.
     pub fn continue_alone(&mut self) -> Result<Option<Range<Offset>>, ReadError> {
         let (start, old) = (self.next, Arc::clone(&self.old));
-        let epochs = self.log.appender().epochs.epochs().clone();
+        let epochs = self.log.appender.lock().epochs.epochs().clone();
         let mut gap_end = self.end;
         let file = match old.open_file() {
             Err(err) if !err.is_lost_file() => return Err(err.into()),
@@ -485,7 +480,7 @@ impl SegmentRepair {
         let old = [Arc::clone(&self.old)];
         self.log.swap_cleaned(new, &old, self.generation).map_err(|err| self.log.repair_error(err))?;
         self.log.complete_producers().map_err(|err| self.log.repair_error(err.into()))?;
-        self.log.damage().remove(&self.old.base());
+        self.log.damaged.lock().remove(&self.old.base());
         self.log.check_segment_at(self.old.base());
         self.log.resume_cleaning();
         let copy =

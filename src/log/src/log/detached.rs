@@ -12,9 +12,10 @@ use crate::producer_state::ProducerStates;
 use crate::reclaim::Reclaimer;
 use crate::segment::Segment;
 use crate::storage::LogFile;
+use parking_lot::MutexGuard;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::Offset;
 
 impl Log {
@@ -36,7 +37,7 @@ impl Log {
             self.log_start.fetch_max(first.get(), Ordering::AcqRel);
             self.set_segments(kept);
             self.forget_damage_below(first);
-            self.detached().extend(detached);
+            self.detached.lock().extend(detached);
         }
         let unsynced = appender.unsynced.extract_if(.., |segment| segment.base() < first);
         unsynced.map(|segment| segment.base()).collect()
@@ -55,7 +56,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let flushing = (!unsynced.is_empty()).then_some(flushing);
         let sync = || if flushing.is_some() { self.sync_detached(&unsynced) } else { Ok(()) };
-        let (volume, waiting) = (&self.volume, self.detached().len());
+        let (volume, waiting) = (&self.volume, self.detached.lock().len());
         let is_for_later = waiting > few && volume.reclaimer.takes_deletions() && volume.is_syncing();
         let synced = is_for_later.then(sync);
         if let Some(Ok(())) = synced {
@@ -76,7 +77,7 @@ impl Log {
     /// Syncs the remaining files of the `unsynced` segments, and the deletion of the others.
     fn sync_detached(&self, unsynced: &[Offset]) -> Result<(), StorageError> {
         let (storage, dir) = (&self.location.storage, &self.location.dir);
-        let mut left = self.detached().clone();
+        let mut left = self.detached.lock().clone();
         left.retain(|segment| unsynced.contains(&segment.base()));
         for segment in left {
             if storage.exists(&segment.path()).unwrap_or(true) {
@@ -85,10 +86,6 @@ impl Log {
             }
         }
         storage.sync_dir(dir).map_err(|err| StorageError::io("sync", dir, err))
-    }
-
-    fn detached(&self) -> MutexGuard<'_, VecDeque<Arc<Segment>>> {
-        self.detached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Deletes the files of segments that were taken out of the log, oldest first, so that a crash leaves no
@@ -100,13 +97,13 @@ impl Log {
 
     /// One step of the reclaimer. Returns whether it must go on.
     fn delete_next(&self) -> bool {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         // The paths of a log that was deleted or set aside may belong to a new log.
         if self.lifecycle() != Lifecycle::Open || self.volume.failure().is_some() {
             return false;
         }
         // Each segment may have a snapshot. They must not all be left for the last step.
-        let oldest = self.detached().front().map(|segment| segment.base());
+        let oldest = self.detached.lock().front().map(|segment| segment.base());
         if let Some(base) = oldest {
             // Errors are reported in the last step, which deletes the snapshots that are left.
             let _ = ProducerStates::delete_snapshot(&*self.location.storage, &self.location.dir, base);
@@ -123,12 +120,12 @@ impl Log {
         &self,
         reclaim: fn(&Reclaimer, Arc<Segment>, Arc<dyn LogFile>),
     ) -> Result<bool, StorageError> {
-        let Some(segment) = self.detached().front().cloned() else { return Ok(false) };
+        let Some(segment) = self.detached.lock().front().cloned() else { return Ok(false) };
         // Keep the file open, so that its space is not freed at once. But not if readers hold the
         // segment, because they may hold it for long.
         let file = (Arc::strong_count(&segment) == 2).then(|| segment.file());
         segment.remove()?;
-        self.detached().pop_front();
+        self.detached.lock().pop_front();
         tracing::info!(
             partition = %self.topic_partition(), segment = %segment.base(), bytes = segment.size(),
             "segment removed"
@@ -136,7 +133,7 @@ impl Log {
         if let Some(Ok(file)) = file {
             reclaim(&self.volume.reclaimer, segment, file);
         }
-        if !self.detached().is_empty() {
+        if !self.detached.lock().is_empty() {
             return Ok(true);
         }
         let first = self.segments()[0].base();

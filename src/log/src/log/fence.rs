@@ -88,14 +88,14 @@ impl Log {
     /// another mode in the same epoch, except that a leader may become a follower. Also returns an error if a
     /// record in the log has a later epoch than a new leader.
     pub fn begin_epoch(&self, epoch: LeaderEpoch, mode: LogMode) -> Result<Offset, AppendError> {
-        self.begin(&mut self.appender(), epoch, mode)
+        self.begin(&mut self.appender.lock(), epoch, mode)
     }
 
     /// Lets the log lead in `epoch` after it got back its missing records. The log must have
     /// [begun](Log::begin_epoch) that epoch as a follower, so that records of earlier leaders could be
     /// appended.
     pub fn lead_when_complete(&self, epoch: LeaderEpoch) -> Result<Offset, AppendError> {
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         self.check_fence(&appender, epoch, LogMode::Following)?;
         let fence = appender.fence.take();
         let begun = self.begin(&mut appender, epoch, LogMode::Leading);
@@ -143,7 +143,7 @@ impl Log {
 
     /// The current offsets of the log, read at the same moment.
     pub fn position(&self) -> LogPosition {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
         // Records after a damaged segment do not count as stable on this replica.
         let whole = self.first_damaged().unwrap_or(log_end);
@@ -162,7 +162,7 @@ impl Log {
         let to = to.min(self.high_watermark());
         if to > self.log_start_offset() {
             // Take the lock, so that a concurrent truncation sees either the old start or the new one.
-            let _appender = self.appender();
+            let _appender = self.appender.lock();
             let to = to.min(self.high_watermark());
             self.log_start.fetch_max(to.get(), Ordering::AcqRel);
         }
@@ -192,7 +192,7 @@ impl Log {
     /// Writes the epochs that are only in memory, if flushed records belong to them.
     pub(crate) fn persist_epochs(&self) -> Result<(), StorageError> {
         if self.has_unwritten_epochs() {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             if self.check_writable().is_ok() {
                 let persisted = appender.epochs.persist().map_err(StorageError::from);
                 persisted.inspect_err(|err| self.volume.watch.note(err))?;

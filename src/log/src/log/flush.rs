@@ -9,9 +9,10 @@ use crate::producer_state::Snapshot;
 use crate::segment::Segment;
 use crate::storage::{BatchedStorage, Storage};
 use crate::unsynced::UnsyncedPart;
+use parking_lot::MutexGuard;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError, TryLockError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 use thalweg_core::{Offset, Timestamp};
 
@@ -70,11 +71,11 @@ impl Log {
 
     /// Sets the listener that is called when records are stable. The committer's thread calls it.
     pub fn set_flush_listener(&self, listener: Weak<dyn FlushListener>) {
-        *self.listener.write().unwrap_or_else(PoisonError::into_inner) = Some(listener);
+        *self.listener.write() = Some(listener);
     }
 
     fn listener(&self) -> Option<Arc<dyn FlushListener>> {
-        let listener = self.listener.read().unwrap_or_else(PoisonError::into_inner);
+        let listener = self.listener.read();
         listener.as_ref().and_then(Weak::upgrade)
     }
 
@@ -113,10 +114,11 @@ impl Log {
     fn flush_if(&self, must: bool) -> Result<(), StorageError> {
         // A truncation waits for this lock, so the log still has all records below `target` when they are
         // reported as stable.
-        let mut sync_position = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_new = || !self.appender().unsynced.is_empty() || self.flushed_offset() < self.log_end_offset();
+        let mut sync_position = self.flushing.lock();
+        let is_new =
+            || !self.appender.lock().unsynced.is_empty() || self.flushed_offset() < self.log_end_offset();
         // Bytes still count if their records were truncated.
-        if !must && !is_new() && self.appender().bytes_since_flush.bytes() == 0 {
+        if !must && !is_new() && self.appender.lock().bytes_since_flush.bytes() == 0 {
             self.report_flushed(self.flushed_offset());
             return Ok(());
         }
@@ -144,7 +146,7 @@ impl Log {
     fn sync_segments(&self, sync_position: &mut SyncPosition) -> Result<Offset, StorageError> {
         self.volume.check()?;
         let (target, closed, active, size, _bytes) = {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             let active = Arc::clone(&appender.active);
             let size = active.size();
             (self.log_end_offset(), appender.unsynced.clone(), active, size, appender.begin_sync())
@@ -180,7 +182,7 @@ impl Log {
             }
             return Err(err);
         }
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         appender.unsynced.retain(|segment| !closed.iter().any(|done| Arc::ptr_eq(done, segment)));
         drop(appender);
         sync_position.0 = Some((active.base(), size));
@@ -197,19 +199,15 @@ impl Log {
 
     /// Adds the log's unsynced records to a journal frame, if they are at most `most` bytes.
     pub(crate) fn add_to_journal(&self, frame: &mut Frame, most: u64) -> JournalAttempt<'_> {
-        let sync_position = match self.flushing.try_lock() {
-            Ok(sync_position) => sync_position,
-            Err(TryLockError::Poisoned(sync_position)) => sync_position.into_inner(),
+        let Some(sync_position) = self.flushing.try_lock() else {
             // The other thread is syncing or truncating the log.
-            Err(TryLockError::WouldBlock) => return JournalAttempt::Busy,
+            return JournalAttempt::Busy;
         };
         let Some((segment, from)) = sync_position.0 else { return JournalAttempt::NeedsSync };
         let (target, active, size, _bytes) = {
-            let mut appender = match self.appender.try_lock() {
-                Ok(appender) => appender,
-                Err(TryLockError::Poisoned(appender)) => appender.into_inner(),
+            let Some(mut appender) = self.appender.try_lock() else {
                 // The other thread may be rolling a segment, which writes several files.
-                Err(TryLockError::WouldBlock) => return JournalAttempt::Busy,
+                return JournalAttempt::Busy;
             };
             if self.lifecycle() == Lifecycle::Deleted
                 || !appender.unsynced.is_empty()
@@ -272,7 +270,7 @@ impl Log {
     /// Requests a sync if the oldest unsynced record is older than `flush.ms`. Call this for each log that is
     /// taken from the registry's cached logs. The log returns to them until it is synced.
     pub(crate) fn flush_if_due(&self, now: Timestamp) {
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         appender.is_listed_as_cached = false;
         if self.lifecycle() == Lifecycle::Deleted || self.flushed_offset() >= self.log_end_offset() {
             // The unsynced records may have been truncated.
@@ -289,7 +287,7 @@ impl Log {
     /// Requests a sync if closed segments are not synced. Recovery then scans only the active segment. Also requests
     /// one if the unsynced bytes of all logs are many: quiet logs must leave room for busy ones.
     pub(crate) fn flush_closed(&self) {
-        let (appender, all) = (self.appender(), &self.memory.unsynced);
+        let (appender, all) = (self.appender.lock(), &self.memory.unsynced);
         let holds_room = appender.bytes_since_flush.bytes() > 0 && all.bytes() > all.limit() / 8;
         if !appender.unsynced.is_empty() || holds_room {
             drop(appender);
@@ -302,7 +300,7 @@ impl Log {
     pub(crate) fn release_idle(&self, now: Timestamp) {
         let segments = self.segments();
         let config = self.config();
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         appender.now = appender.now.max(now);
         let expired = appender.producers.expire(now, config.producer_id_expiration_ms);
         if expired > 0 {
@@ -347,7 +345,7 @@ impl Log {
             // The directory has failed and said so.
             return;
         }
-        let appender = self.appender();
+        let appender = self.appender.lock();
         if !appender.active.is_dirty() {
             appender.active.close_file();
         }
@@ -355,7 +353,7 @@ impl Log {
 
     /// Releases the reserved disk space, whether or not the log is in use.
     pub(crate) fn release_reserved(&self) {
-        self.release_space(&mut self.appender());
+        self.release_space(&mut self.appender.lock());
     }
 
     fn release_space(&self, appender: &mut Appender) {
@@ -371,12 +369,12 @@ impl Log {
     /// Stores and syncs everything, and refuses later appends. Reads go on.
     pub(crate) fn close(&self) -> Result<(), StorageError> {
         self.make_room_for_files();
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         if self.store_state(None)?.is_none() {
             return Ok(());
         }
         self.flush()?;
-        let active = Arc::clone(&self.appender().active);
+        let active = Arc::clone(&self.appender.lock().active);
         if !active.sync_index(&*self.location.storage)? {
             // Nothing was written since the log was opened, so no file name is new. Without this sync
             // thousands of idle logs close quickly.
@@ -392,9 +390,9 @@ impl Log {
     /// batches instead, which is faster than creating three files for each of thousands of logs.
     pub(crate) fn close_in_batch(&self, batch: &BatchedStorage) -> Result<(), StorageError> {
         self.make_room_for_files();
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let Some(is_complete) = self.store_state(Some(batch))? else { return Ok(()) };
-        let active = Arc::clone(&self.appender().active);
+        let active = Arc::clone(&self.appender.lock().active);
         if is_complete {
             active.sync_index(batch)?;
         } else {
@@ -411,7 +409,7 @@ impl Log {
             Some(batch) => batch,
             None => &*self.location.storage,
         };
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         match self.lifecycle() {
             Lifecycle::Open => {}
             Lifecycle::Closed | Lifecycle::Deleted => return Ok(None),
@@ -445,9 +443,9 @@ impl Log {
     /// because code that opens a file by its path would fail. After success the log refuses appends and
     /// reads. After an error nothing has changed.
     pub(crate) fn delete_with<E>(&self, rename: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        let _flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut appender = self.appender();
+        let _maintenance = self.maintenance.lock();
+        let _flushing = self.flushing.lock();
+        let mut appender = self.appender.lock();
         self.discard_next_segment(&mut appender);
         rename()?;
         appender.begin_sync();

@@ -7,7 +7,7 @@ use super::{Lifecycle, Log, OpenLog};
 use crate::error::ReadError;
 use crate::first_batches::FirstBatch;
 use crate::segment::Segment;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use thalweg_core::Offset;
 
 /// The cause of the damage, for users.
@@ -43,7 +43,7 @@ impl Log {
         }
         self.make_room_for_files();
         // Truncation, compaction and deletion change the files under this lock.
-        let maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let maintenance = self.maintenance.lock();
         let Some(segment) = starts_here().filter(|_| self.lifecycle() == Lifecycle::Open) else { return };
         segment.check_first_batch(segment.first_batch());
         if segment.is_foreign() {

@@ -108,7 +108,7 @@ impl Log {
             }
         }
         // Truncation and retention hold this lock while they change the log.
-        let _appender = self.appender();
+        let _appender = self.appender.lock();
         lookup()
     }
 }

@@ -28,7 +28,7 @@ impl Log {
             aborted_in_gap.extend(gap.contains(&entry.last_offset).then_some(entry.first_offset));
         });
         let is_known = listed.is_ok() && damaged.are_aborts_known();
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let mut ended: Vec<_> = before
             .open_transactions()
             .filter(|open| {

@@ -85,7 +85,7 @@ impl Log {
         let Moment { wall, steady: now } = now;
         let config = self.config();
         self.make_room_for_files();
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         let base = self.next_offset(&mut appender, 0, epoch, now)?;
         let (marker, check) = check(&appender.producers)?;
         let batch = ValidBatch::check_internal(marker.encode(wall), &Limits::default())?;
@@ -111,12 +111,12 @@ impl Log {
 
     /// The number of the producer's last marker; `None` if the producer is not known.
     pub fn last_marker(&self, id: ProducerId) -> Option<i32> {
-        self.appender().producers.get(id).map(|entry| entry.coordinator_epoch)
+        self.appender.lock().producers.get(id).map(|entry| entry.coordinator_epoch)
     }
 
     /// Whether the producer has a transaction of this epoch open here.
     pub fn has_open_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         appender
             .producers
             .get(id)
@@ -125,13 +125,13 @@ impl Log {
 
     /// Whether the producer's open transaction has had no batch since this log began to lead.
     pub fn has_inherited_transaction(&self, id: ProducerId) -> bool {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         appender.producers.get(id).is_some_and(|entry| entry.is_open_only_below(appender.led_from))
     }
 
     /// The first offset of the oldest open transaction. It may be below the log's start.
     pub fn first_open_offset(&self) -> Option<Offset> {
-        self.appender().producers.first_undecided_offset()
+        self.appender.lock().producers.first_undecided_offset()
     }
 
     /// Lets [`LogManager::transactional_logs`](crate::LogManager::transactional_logs) return this log, if it has an
@@ -148,7 +148,7 @@ impl Log {
 
     /// The producers with an open transaction, the oldest transaction first.
     pub fn open_transactions(&self) -> Vec<ProducerEntry> {
-        self.appender().producers.open_transactions().cloned().collect()
+        self.appender.lock().producers.open_transactions().cloned().collect()
     }
 
     /// The first `limit` producers from the id `from` on, ordered by id.
@@ -156,7 +156,7 @@ impl Log {
         if limit == 0 {
             return Vec::new();
         }
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let is_wanted = |entry: &&ProducerEntry| {
             entry.producer_id >= from && (!only_open || entry.current_txn_first_offset.is_some())
         };
@@ -168,7 +168,7 @@ impl Log {
     /// The producers that the log knows, ordered by id. If there are more than `limit`, those with an open
     /// transaction come first.
     pub fn producers(&self, only_open: bool, limit: usize) -> Vec<ProducerEntry> {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let is_open = |entry: &&ProducerEntry| entry.current_txn_first_offset.is_some();
         let mut found: Vec<_> =
             appender.producers.iter().filter(|entry| !only_open || is_open(entry)).collect();

@@ -34,7 +34,7 @@ impl Log {
     /// Notes that the follower asks its leader for the records from its log's end on.
     pub fn begin_copying(&self, now: Timestamp) {
         let config = self.config();
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         if self.log_start_offset() >= self.log_end_offset() {
             appender.copying = Copying { empty_at: Some(now), ..Copying::default() };
         } else if appender.copying.appended_at.is_none_or(|at| now.millis_since(at) > STREAM_CHANGE_MS) {
@@ -46,7 +46,7 @@ impl Log {
     /// Notes the leader's high watermark. A log that has reached it has missed nothing.
     pub fn note_leaders_end(&self, high_watermark: Offset) {
         if self.log_end_offset() >= high_watermark && self.may_have_gaps() {
-            self.appender().copying.began_outdated = false;
+            self.appender.lock().copying.began_outdated = false;
         }
     }
 

@@ -36,9 +36,9 @@ mod retention;
 mod roll;
 mod segment_list;
 mod summaries;
+mod tier;
 mod truncate;
 mod undecided;
-mod uploads;
 
 pub(crate) use aborts::AbortedWalk;
 pub use append::Appended;
@@ -53,7 +53,7 @@ pub(crate) use open::OpenLog;
 pub use open::RecoveryReport;
 pub use read::{LogRead, MAX_READ_BYTES, ReadBound};
 pub use read_tail::{TailRead, TailReader};
-pub use uploads::NextUpload;
+pub use tier::NextUpload;
 
 use crate::committer::FlushListener;
 use crate::config::LogConfig;
@@ -67,12 +67,13 @@ use crate::unsynced::UnsyncedPart;
 use crate::volume::Volume;
 use fence::Fence;
 use next_segment::NextSegment;
+use parking_lot::{Mutex, RwLock};
 use read::{Hints, OPTIMISTIC_READS};
 use segment_list::{SegmentList, Segments};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use undecided::Undecided;
@@ -87,7 +88,7 @@ pub struct Log {
     config: RwLock<Arc<LogConfig>>,
     segments: RwLock<Segments>,
     appender: Mutex<Appender>,
-    looks: condition::Looks,
+    condition_cache: condition::ConditionCache,
     /// Held by retention, delete-records and close, which run one at a time.
     maintenance: Mutex<()>,
     /// Segments that are no longer part of the log, but whose files still exist. Oldest first.
@@ -141,7 +142,7 @@ pub struct Log {
     listener: RwLock<Option<Weak<dyn FlushListener>>>,
     report: RecoveryReport,
     cut: cut::CutRecords,
-    uploads: uploads::Uploads,
+    tier: tier::TierProgress,
 }
 
 /// State that only one append at a time may use.
@@ -265,7 +266,7 @@ impl Log {
                 return found;
             }
         }
-        let _appender = self.appender();
+        let _appender = self.appender.lock();
         self.stable_below(self.high_watermark())
     }
 
@@ -292,7 +293,7 @@ impl Log {
 
     /// The configuration.
     pub fn config(&self) -> Arc<LogConfig> {
-        Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.config.read())
     }
 
     /// Replaces the configuration. The new values apply from the next append or housekeeping on, except
@@ -302,12 +303,9 @@ impl Log {
             self.volume.registry.compacted.insert(self.topic_partition(), &self.me);
         }
         let flush_ms = config.flush_ms;
-        let before = std::mem::replace(
-            &mut *self.config.write().unwrap_or_else(PoisonError::into_inner),
-            Arc::new(config),
-        );
+        let before = std::mem::replace(&mut *self.config.write(), Arc::new(config));
         if before.flush_ms.is_none() && flush_ms.is_some() {
-            self.list_as_cached(&mut self.appender());
+            self.list_as_cached(&mut self.appender.lock());
         }
     }
 
@@ -328,18 +326,18 @@ impl Log {
 
     /// The latest leader epoch in this log.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
-        self.appender().epochs.epochs().latest().map(|latest| latest.epoch)
+        self.appender.lock().epochs.epochs().latest().map(|latest| latest.epoch)
     }
 
     /// The leader epoch in which the record at `offset` was written. `None` if it is not known.
     pub fn epoch_of_record(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.appender().epochs.epochs().epoch_at(offset).filter(|_| offset < self.log_end_offset())
+        self.appender.lock().epochs.epochs().epoch_at(offset).filter(|_| offset < self.log_end_offset())
     }
 
     /// The largest known epoch that is not above `epoch`, and its end offset. `None` if no such epoch is
     /// known.
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        let appender = self.appender();
+        let appender = self.appender.lock();
         appender.epochs.epochs().end_offset_for(epoch, self.log_end_offset())
     }
 
@@ -378,18 +376,12 @@ impl Log {
         }
     }
 
-    fn appender(&self) -> MutexGuard<'_, Appender> {
-        // A panic during an append leaves at most some bytes after the published size. The next append
-        // overwrites them.
-        self.appender.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn segments(&self) -> Segments {
-        Arc::clone(&self.segments.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.segments.read())
     }
 
     fn set_segments(&self, segments: Vec<Arc<Segment>>) {
         let segments = Arc::new(SegmentList::new(segments));
-        *self.segments.write().unwrap_or_else(PoisonError::into_inner) = segments;
+        *self.segments.write() = segments;
     }
 }

@@ -9,7 +9,6 @@ use crate::config::LogConfig;
 use crate::segment::Segment;
 use crate::storage::OpenMode;
 use std::path::PathBuf;
-use std::sync::PoisonError;
 use thalweg_core::{Offset, Timestamp};
 
 /// The name of the file. A start removes files with this ending.
@@ -63,10 +62,10 @@ impl Log {
             return;
         }
         // The folder keeps its name under this lock.
-        let _flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _flushing = self.flushing.lock();
         let bytes = self.segment_limit(&config);
         {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             if appender.next_segment != NextSegment::Wanted {
                 return;
             }
@@ -88,7 +87,7 @@ impl Log {
         // Some file systems reserve nothing.
         let is_reserved =
             allocated.is_ok_and(|allocated| allocated.is_none_or(|allocated| allocated >= bytes));
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         if is_reserved && self.lifecycle() == Lifecycle::Open {
             appender.next_segment = NextSegment::Ready(bytes);
         } else {

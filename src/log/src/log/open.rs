@@ -18,11 +18,12 @@ use crate::segment::{BatchScan, LOG_EXTENSION, Location, Segment, finish_swaps};
 use crate::tail::Tail;
 use crate::unsynced::UnsyncedPart;
 use crate::volume::Volume;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64};
-use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 use thalweg_core::batch::BatchIter;
-use thalweg_core::planted::is_any_planted;
+use thalweg_core::planted::safeguards_disabled;
 use thalweg_core::{Offset, Timestamp, TopicId};
 
 /// Digits of the base offset in a segment's file name.
@@ -262,7 +263,7 @@ fn assemble(
         segments: RwLock::new(Arc::new(SegmentList::new(segments))),
         undecided,
         appender: Mutex::new(appender),
-        looks: Default::default(),
+        condition_cache: Default::default(),
         maintenance: Mutex::default(),
         detached: Mutex::default(),
         flushing: Mutex::default(),
@@ -284,20 +285,20 @@ fn assemble(
         incomplete: AtomicBool::new(incomplete),
         known_end: AtomicI64::new(known_end.get()),
         recovered_end,
-        unconfirmed: AtomicBool::new(report.recovered && !is_any_planted()),
+        unconfirmed: AtomicBool::new(report.recovered && !safeguards_disabled()),
         hints: Mutex::default(),
         queued: AtomicBool::new(false),
         lifecycle: AtomicU8::new(super::Lifecycle::Open as u8),
         listener: RwLock::new(None),
         report,
         cut: Default::default(),
-        uploads: Default::default(),
+        tier: Default::default(),
     });
     volume.registry.all.insert(log.topic_partition(), &log.me);
     if was_compacted {
         volume.registry.compacted.insert(log.topic_partition(), &log.me);
     }
-    log.list_if_transactional(&log.appender());
+    log.list_if_transactional(&log.appender.lock());
     if log.is_unconfirmed() {
         volume.ask_for_repair();
     }

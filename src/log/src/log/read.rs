@@ -9,7 +9,6 @@ use crate::segment::{ScanError, Scanned, Segment};
 use crate::storage::LogFile;
 use bytes::Bytes;
 use std::io;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use thalweg_core::batch::{Attributes, BatchError, BatchHeader, HEADER_LEN, check_crc};
 use thalweg_core::planted::{Bug, planted};
@@ -212,7 +211,7 @@ impl Log {
             }
         }
         // A truncation holds this lock.
-        let appender = self.appender();
+        let appender = self.appender.lock();
         let generation = self.generation.load(Ordering::Acquire);
         let result = self.read_once(request, generation);
         drop(appender);
@@ -253,11 +252,11 @@ impl Log {
         };
         // With `may_wait`, the caller may hold the append lock.
         let is_planted = planted(Bug::FollowerServesUncommitted) && !may_wait && !bound.is_stable();
-        let below = match is_planted && self.appender().fence.is_some_and(|at| at.mode == LogMode::Following)
-        {
-            true => log_end_offset,
-            false => below,
-        };
+        let below =
+            match is_planted && self.appender.lock().fence.is_some_and(|at| at.mode == LogMode::Following) {
+                true => log_end_offset,
+                false => below,
+            };
         if from < log_start_offset || from > log_end_offset {
             return Err(ReadError::OffsetOutOfRange {
                 requested: from,
@@ -428,14 +427,14 @@ impl Log {
     }
 
     fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<(u64, Offset)> {
-        let hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
+        let hints = self.hints.lock();
         let fits =
             |hint: &&Hint| hint.generation == generation && hint.segment == segment && hint.offset == offset;
         hints.entries.iter().flatten().find(fits).map(|hint| (hint.position, hint.least))
     }
 
     fn leave_hint(&self, hint: Hint) {
-        let mut hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hints = self.hints.lock();
         let known = |old: &Option<Hint>| {
             old.is_some_and(|old| old.segment == hint.segment && old.offset == hint.offset)
         };

@@ -4,8 +4,8 @@ use super::{Appender, Lifecycle, Log, summaries};
 use crate::config::{LogConfig, RetentionLimits};
 use crate::error::{ReadError, StorageError};
 use crate::segment::Segment;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use thalweg_core::{Moment, Offset, Timestamp};
 
 /// [`Log::delete_records`] deletes up to this many segments before it returns, even beside producers.
@@ -17,7 +17,7 @@ impl Log {
     /// this returns, but the files of many segments may be deleted later. `before` must not be above the high
     /// watermark.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let high_watermark = self.high_watermark();
         if before > high_watermark {
             return Err(ReadError::OffsetOutOfRange {
@@ -26,9 +26,9 @@ impl Log {
                 log_end: high_watermark,
             });
         }
-        let flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let flushing = self.flushing.lock();
         let unsynced = {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             self.check_writable()?;
             self.sync_rolls_up_to(&appender, before)?;
             if before > self.log_start_offset() {
@@ -56,7 +56,7 @@ impl Log {
     pub fn apply_retention(&self, now: impl Into<Moment>) -> Result<usize, ReadError> {
         let moment = now.into();
         let now = moment.steady;
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let config = self.config();
         // Do this for all closed segments at once, so that the age of all segments with an unknown time
         // starts now.
@@ -65,9 +65,9 @@ impl Log {
                 segment.correct_file_time(moment);
             }
         }
-        let flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let flushing = self.flushing.lock();
         let (count, unsynced) = {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             if self.lifecycle() != Lifecycle::Open || self.volume.failure().is_some() {
                 return Ok(0);
             }
@@ -119,19 +119,19 @@ impl Log {
 
     /// Counts all segments as written `by_ms` later, but not later than now.
     pub(crate) fn make_younger(&self, by_ms: i64) {
-        let _appender = self.appender();
+        let _appender = self.appender.lock();
         self.segments().iter().for_each(|segment| segment.make_younger(by_ms));
     }
 
     /// Sets the modification time of every segment to the time of its last write. Returns whether that
     /// succeeded.
     pub(crate) fn rewrite_file_times(&self, now: Moment) -> bool {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         if matches!(self.lifecycle(), Lifecycle::Closed | Lifecycle::Deleted) {
             return true;
         }
         let rewrite = |segment: &&Arc<Segment>| {
-            let _appender = self.appender();
+            let _appender = self.appender.lock();
             segment.file_time_changed();
             segment.correct_file_time(now)
         };
@@ -174,7 +174,7 @@ impl Log {
     /// the first epoch tells whether missing segments were deleted or lost. On a full disk this fails. Then
     /// it is called again after the files are deleted.
     fn cut_epochs(&self) {
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         let cut = appender.epochs.truncate_from_start(self.log_start_offset());
         self.update_unwritten_epochs(&appender);
         if let [first, next, ..] = &self.segments()[..] {

@@ -6,8 +6,8 @@ use crate::error::{ReadError, StorageError};
 use crate::producer_state::{DeletedDelivery, ProducerStates, encode_snapshot, snapshot_file_name};
 use crate::segment::Segment;
 use crate::state_file::{self, StateFileError};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use thalweg_core::{LeaderEpoch, Offset};
 
 /// Where a log is cut.
@@ -30,12 +30,12 @@ impl Log {
     /// changes nothing, and the call can be repeated. An error while segments are changed takes the data
     /// directory out of use.
     pub fn truncate_to(&self, offset: Offset, epoch: LeaderEpoch) -> Result<Offset, ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         if offset < self.log_start_offset() {
             return self.start_over(offset, epoch);
         }
         if offset >= self.log_end_offset() {
-            let mut appender = self.appender();
+            let mut appender = self.appender.lock();
             self.check_fence(&appender, epoch, LogMode::Following)?;
             // An epoch without records must be removed too, because the leader may not know it.
             if appender.epochs.truncate_from_end(self.log_end_offset()).map_err(StorageError::from)? {
@@ -95,7 +95,7 @@ impl Log {
         offset: Offset,
         epoch: LeaderEpoch,
     ) -> Result<Offset, ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         self.start_over(offset, epoch)
     }
 
@@ -112,7 +112,7 @@ impl Log {
         snapshot: &[u8],
         epoch: LeaderEpoch,
     ) -> Result<Offset, ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let prepare = |appender: &mut Appender| {
             // First, so that no crash leaves the new log without it.
             let (path, none) = (self.location.dir.join(snapshot_file_name(offset)), encode_snapshot(&[]));
@@ -128,7 +128,7 @@ impl Log {
 
     /// The last delivery of delayed records, if a log that begins at `start` does not have it.
     pub fn delivery_below(&self, start: Offset) -> Option<DeletedDelivery> {
-        self.appender().producers.delivery_below(start)
+        self.appender.lock().producers.delivery_below(start)
     }
 
     /// Like [`Log::truncate_fully_and_start_at`], with the result of [`Log::delivery_below`] on any replica.
@@ -153,12 +153,12 @@ impl Log {
         change: impl FnOnce(&mut Appender, T) -> Result<Offset, ReadError>,
     ) -> Result<Offset, ReadError> {
         // No sync may be in progress, because it would report the removed records as stable.
-        let mut flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flushing = self.flushing.lock();
         // Another log may already have the name of a deleted log, and the journal may have its records.
         self.check_writable()?;
         // A crash must not restore the removed records.
         self.forget_in_journal(&mut flushing)?;
-        let mut appender = self.appender();
+        let mut appender = self.appender.lock();
         self.check_writable()?;
         self.check_fence(&appender, epoch, LogMode::Following)?;
         self.generation.fetch_add(1, Ordering::AcqRel);

@@ -13,9 +13,9 @@
 //! identifies them.
 
 use crate::producer_state::{EndedTransaction, ProducerStates};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use thalweg_core::Offset;
 
 const NONE: Offset = Offset(i64::MAX);
@@ -70,7 +70,7 @@ impl Undecided {
 
     /// Replaces the state after a truncation.
     pub fn reset(&self, open: Option<Offset>, ended: &[EndedTransaction]) {
-        self.lock().ended.clear();
+        self.state.lock().ended.clear();
         self.update(open, ended, Offset::ZERO);
     }
 
@@ -89,7 +89,7 @@ impl Undecided {
     /// Updates the state after an append. Call this before the new log end is published: the high watermark
     /// must not pass a batch whose transaction is not known here.
     pub fn update(&self, open: Option<Offset>, ended: &[EndedTransaction], high_watermark: Offset) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.open = open.unwrap_or(NONE);
         state.ended.extend(ended.iter().map(|ended| (ended.first_offset, ended.marker)));
         let first = state.advance(high_watermark.min(self.unwritten_abort()));
@@ -101,7 +101,7 @@ impl Undecided {
     pub fn first_below(&self, bound: Offset, high_watermark: impl Fn() -> Offset) -> Option<Offset> {
         let below = |first: Offset| (first < bound).then_some(first);
         below(Offset(self.first.load(Ordering::Acquire)))?;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         // Read the high watermark under the lock, so that it is not from before a truncation.
         let first = state.advance(high_watermark().min(self.unwritten_abort()));
         self.first.store(first.get(), Ordering::Release);
@@ -135,11 +135,6 @@ impl Undecided {
             Ordering::AcqRel,
             Ordering::Acquire,
         );
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // The state is valid between any two statements.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -177,7 +172,7 @@ mod tests {
         // Nobody has to read for the memory to be freed.
         undecided.update(None, &[ended(30, 40)], Offset(30));
         undecided.update(None, &[ended(41, 50)], Offset(41));
-        assert_eq!(undecided.lock().ended.len(), 1);
+        assert_eq!(undecided.state.lock().ended.len(), 1);
     }
 
     #[test]

@@ -16,8 +16,8 @@ use crate::state_file::{self, TEMP_SUFFIX};
 use crate::storage::{OpenMode, Storage};
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::{Moment, Timestamp};
 
 /// The name of the note in a data directory. It is one line: the lag in milliseconds, and a checksum.
@@ -90,7 +90,7 @@ impl LogManager {
     pub fn compare_clock(&self, machine: Timestamp, latest: Moment) {
         let machine = machine.millis_since(latest.steady);
         let now = Clocks { machine, latest: latest.wall.millis_since(latest.steady).max(machine).max(0) };
-        let mut state = self.clock_lag();
+        let mut state = self.clock_lag.lock();
         state.last = Some(now);
         state.extremes.machine = state.extremes.machine.min(now.machine);
         state.extremes.latest = state.extremes.latest.max(now.latest);
@@ -120,7 +120,7 @@ impl LogManager {
     /// Corrects the modification times of `logs`, which are all logs, if the clock is right again. A later
     /// call removes the notes.
     pub(super) fn end_clock_lag(&self, logs: &[Arc<Log>], now: Moment) {
-        let mut state = self.clock_lag();
+        let mut state = self.clock_lag.lock();
         match state.file_times {
             FileTimes::Right => {}
             FileTimes::Corrected(at) if now.steady.millis_since(at) < WRITE_BACK_MS => {}
@@ -139,7 +139,7 @@ impl LogManager {
                     !self.interrupted.load(Ordering::Acquire) && log.rewrite_file_times(now)
                 };
                 let corrected = logs.iter().filter(correct).count();
-                let mut state = self.clock_lag();
+                let mut state = self.clock_lag.lock();
                 if corrected == logs.len() && state.extremes.lag() <= TOLERANCE_MS {
                     state.file_times = FileTimes::Corrected(now.steady);
                 }
@@ -163,11 +163,6 @@ impl LogManager {
             }
         }
         state.file_times = FileTimes::Right;
-    }
-
-    fn clock_lag(&self) -> MutexGuard<'_, ClockLag> {
-        // The state is consistent between any two statements.
-        self.clock_lag.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

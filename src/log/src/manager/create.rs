@@ -12,7 +12,7 @@ use crate::error::{OpenError, StorageError};
 use crate::log::{Log, OpenLog};
 use crate::partition_metadata;
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
 
 /// With fewer new logs than this in a data directory, each log is synced by itself. The sync of a batch
@@ -36,7 +36,7 @@ impl LogManager {
     /// [`LogManager::get_or_create`] for many logs. Returns the results in the same order. New logs are
     /// stable when this returns. Each partition may occur only once.
     pub fn get_or_create_many(&self, wanted: &[NewLog], now: Timestamp) -> Vec<Opened> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         let mut answers: Vec<Option<Opened>> = wanted.iter().map(|_| None).collect();
         let mut new: Vec<(usize, &DataDir)> = Vec::new();
         let mut load: Vec<usize> = self.dirs.iter().map(|dir| dir.volume.log_count()).collect();
@@ -78,7 +78,7 @@ impl LogManager {
     fn is_free(&self, partition: &TopicPartition) -> bool {
         let name = partition.to_string();
         let is_there = |dir: &DataDir| self.storage.exists(&dir.path().join(&name)).unwrap_or(true);
-        let is_lost = self.missing().contains_key(partition);
+        let is_lost = self.missing.lock().contains_key(partition);
         self.check_open().is_ok()
             && !is_lost
             && self.get(partition).is_none()
@@ -106,7 +106,7 @@ impl LogManager {
         }
         for (answer, log) in created.iter().zip(wanted) {
             match answer {
-                Ok(created) => drop(self.map_mut().insert(log.partition.clone(), Arc::clone(created))),
+                Ok(created) => drop(self.logs.write().insert(log.partition.clone(), Arc::clone(created))),
                 // Ignore errors: the next call or start uses what is left, or sets it aside.
                 Err(err) => {
                     if let OpenError::Storage(err) = err {

@@ -12,7 +12,7 @@ use crate::storage::{OpenMode, Storage};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{MutexGuard, PoisonError, atomic::Ordering};
+use std::sync::atomic::Ordering;
 use thalweg_core::{Timestamp, TopicPartition};
 
 /// The end of the folder name of a deleted partition.
@@ -74,14 +74,14 @@ impl LogManager {
     /// log is requested again. If only the sync of the data directory fails, the log is deleted, but a crash
     /// may restore its folder with the old topic id.
     pub fn delete(&self, partition: &TopicPartition) -> Result<bool, StorageError> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         self.delete_locked(partition)
     }
 
     /// Deletes the logs of many partitions like [`LogManager::delete`], with one sync for each data
     /// directory. Returns the results in the same order.
     pub fn delete_many(&self, partitions: &[TopicPartition]) -> Vec<Result<bool, StorageError>> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         let renamed: Vec<_> = partitions.iter().map(|partition| self.take_name(partition)).collect();
         let mut failed = Vec::new();
         for dir in &self.dirs {
@@ -136,7 +136,7 @@ impl LogManager {
             self.rename_deleted(data_dir, &log.dir(), partition, log.config().file_delete_delay_ms)
         };
         self.take_name_with(partition, rename_deleted).inspect_err(|_| {
-            self.failed_deletes().insert(partition.clone());
+            self.failed_deletes.lock().insert(partition.clone());
         })
     }
 
@@ -155,8 +155,8 @@ impl LogManager {
         // Rename the folder first. Until then a restart, or a new topic with the same name, would find the
         // old records.
         log.delete_with(|| rename(&log, &data_dir))?;
-        self.failed_deletes().remove(partition);
-        self.map_mut().remove(partition);
+        self.failed_deletes.lock().remove(partition);
+        self.logs.write().remove(partition);
         tracing::info!(partition = %partition, "log removed");
         Ok(Some(dir))
     }
@@ -172,22 +172,17 @@ impl LogManager {
         let path = data_dir.join(deleted_name(partition, (self.config.new_id)()));
         self.storage.rename(folder, &path).map_err(|err| StorageError::io("rename", folder, err))?;
         let deleted = DeletedFolder { path, delay_ms, due: None };
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner).push(deleted);
+        self.deleted.lock().push(deleted);
         Ok(())
-    }
-
-    /// Logs whose deletion failed.
-    pub(super) fn failed_deletes(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.failed_deletes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Repeats the failed deletions.
     pub(super) fn retry_deletes(&self) {
-        let failed: Vec<_> = self.failed_deletes().iter().cloned().collect();
+        let failed: Vec<_> = self.failed_deletes.lock().iter().cloned().collect();
         for partition in failed {
-            let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+            let _changes = self.changes.lock();
             // The log may have been requested again meanwhile.
-            if self.failed_deletes().contains(&partition)
+            if self.failed_deletes.lock().contains(&partition)
                 && let Err(err) = self.delete_locked(&partition)
             {
                 tracing::warn!(partition = %partition, error = %err, "cannot delete a log yet");
@@ -197,14 +192,14 @@ impl LogManager {
 
     /// Deletes the folders that are due. On a disk with little free space, deletes all of them.
     pub(super) fn delete_folders(&self, now: Timestamp) {
-        if self.deleted.lock().unwrap_or_else(PoisonError::into_inner).is_empty() {
+        if self.deleted.lock().is_empty() {
             return;
         }
         for dir in self.dirs.iter().filter(|dir| dir.volume.disk_space.is_short()) {
             self.delete_folders_in(dir.path(), now);
         }
         let mut due = Vec::new();
-        let mut all = self.deleted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.deleted.lock();
         for deleted in std::mem::take(&mut *all) {
             let at = deleted.due.unwrap_or(now.saturating_add_millis(deleted.delay_ms));
             if at <= now { due.push(deleted) } else { all.push(DeletedFolder { due: Some(at), ..deleted }) }
@@ -215,7 +210,7 @@ impl LogManager {
 
     /// Deletes the folders in a data directory, whether or not they are due.
     pub(super) fn delete_folders_in(&self, data_dir: &Path, now: Timestamp) {
-        let mut all = self.deleted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.deleted.lock();
         let due = all.extract_if(.., |deleted| deleted.path.starts_with(data_dir)).collect();
         drop(all);
         self.remove(due, now);
@@ -225,7 +220,7 @@ impl LogManager {
     /// start would count the log as lost.
     fn remove(&self, mut due: Vec<DeletedFolder>, now: Timestamp) {
         // Wait for a deletion that has renamed its folders, but not yet noted that.
-        drop(self.changes.lock().unwrap_or_else(PoisonError::into_inner));
+        drop(self.changes.lock());
         let retry_at = Some(now.saturating_add_millis(RETRY_MS));
         let mut kept = Vec::new();
         for dir in &self.dirs {
@@ -248,7 +243,7 @@ impl LogManager {
                 }
             }
         }
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner).extend(kept);
+        self.deleted.lock().extend(kept);
     }
 
     /// Deletes the folder of a deleted log. Returns whether it is gone.

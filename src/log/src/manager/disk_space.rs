@@ -3,8 +3,8 @@
 use super::LogManager;
 use crate::disk_space::DiskSpaceState;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use thalweg_core::Moment;
 
 impl LogManager {
@@ -26,7 +26,7 @@ impl LogManager {
 
     /// Makes the next housekeeping apply retention, for example after a change of the configuration.
     pub fn apply_retention_soon(&self) {
-        self.last_runs.lock().unwrap_or_else(PoisonError::into_inner).retention = None;
+        self.last_runs.lock().retention = None;
     }
 
     /// Frees all space in a data directory that need not be kept: segments beyond retention, deleted

@@ -3,8 +3,8 @@
 use super::LogManager;
 use crate::log::Log;
 use crate::parallel::for_all;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use thalweg_core::{Moment, Timestamp};
 
 /// Limits how many lines of high watermarks are written per millisecond, on average. With more than 20,000
@@ -86,7 +86,7 @@ impl LogManager {
         let lines: usize = self.dirs.iter().map(|dir| dir.volume.stored_high_watermarks()).sum();
         let for_size = i64::try_from(lines / LINES_PER_MS).unwrap_or(i64::MAX);
         let (retention, checkpoint, high_watermark) = {
-            let mut last_runs = self.last_runs.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_runs = self.last_runs.lock();
             (
                 is_due(&mut last_runs.retention, now, self.config.retention_check_ms),
                 is_due(&mut last_runs.checkpoint, now, self.config.checkpoint_ms),

@@ -28,12 +28,13 @@ pub use create::NewLog;
 use delete::DeletedFolder;
 use dir::DataDir;
 use housekeeping::LastRuns;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, Offset, TopicId, TopicPartition};
 
@@ -206,19 +207,19 @@ pub struct LogManager {
 impl fmt::Debug for LogManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("LogManager");
-        out.field("dirs", &self.config.dirs).field("logs", &self.map().len()).finish_non_exhaustive()
+        out.field("dirs", &self.config.dirs).field("logs", &self.logs.read().len()).finish_non_exhaustive()
     }
 }
 
 impl LogManager {
     /// The log of a partition, if it exists here.
     pub fn get(&self, partition: &TopicPartition) -> Option<Arc<Log>> {
-        self.map().get(partition).cloned()
+        self.logs.read().get(partition).cloned()
     }
 
     /// All logs, ordered by topic and partition.
     pub fn logs(&self) -> Vec<Arc<Log>> {
-        self.map().values().cloned().collect()
+        self.logs.read().values().cloned().collect()
     }
 
     /// The state of all data directories.
@@ -254,14 +255,14 @@ impl LogManager {
 
     /// Whether a log was recovered after a crash and other replicas have not confirmed its end yet.
     pub fn is_unconfirmed(&self) -> bool {
-        self.map().values().any(|log| log.is_unconfirmed())
+        self.logs.read().values().any(|log| log.is_unconfirmed())
     }
 
     /// Removes the damage mark of each directory whose logs are all complete and undamaged again.
     pub fn forget_repaired(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.volume.is_damaged()) {
             let is_lacking = |log: &Arc<Log>| log.is_incomplete() || !log.damaged().is_empty();
-            if dir.volume.logs().iter().any(is_lacking) || !self.missing().is_empty() {
+            if dir.volume.logs().iter().any(is_lacking) || !self.missing.lock().is_empty() {
                 continue;
             }
             dir.volume.set_damaged(false);
@@ -310,11 +311,7 @@ impl LogManager {
     /// Removes the missing logs that were not requested. Their partitions are on other brokers now, or were
     /// deleted. Call this after the logs of all partitions of this broker were requested.
     pub fn forget_missing(&self) {
-        self.missing().clear();
-    }
-
-    fn missing(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, Offset>> {
-        self.missing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.missing.lock().clear();
     }
 
     /// Sets the callback for the failure of a data directory. Calls it at once if one has already failed. It
@@ -350,7 +347,7 @@ impl LogManager {
     /// All logs are closed even if one fails. Returns the first error. A directory that was not closed
     /// cleanly is recovered at the next start.
     pub fn close(&self, broker_epoch: Option<BrokerEpoch>) -> Result<(), StorageError> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         if self.closed.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
@@ -376,13 +373,5 @@ impl LogManager {
 
     fn check_open(&self) -> Result<(), OpenError> {
         if self.closed.load(Ordering::Acquire) { Err(OpenError::Closed) } else { Ok(()) }
-    }
-
-    fn map(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<TopicPartition, Arc<Log>>> {
-        self.logs.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn map_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<TopicPartition, Arc<Log>>> {
-        self.logs.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -21,11 +21,12 @@ use crate::set_aside::{self, Note};
 use crate::state_file::StateFileError;
 use crate::storage::{OpenMode, Storage};
 use crate::tail::TailBudget;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Instant;
 use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
 
@@ -116,7 +117,7 @@ impl LogManager {
         config: LogConfig,
         now: Timestamp,
     ) -> Result<Arc<Log>, OpenError> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         self.get_or_create_locked(partition, topic_id, config, now)
     }
 
@@ -130,11 +131,11 @@ impl LogManager {
     ) -> Result<Arc<Log>, OpenError> {
         self.check_open()?;
         if let Some(log) = self.get(partition) {
-            let is_failed_delete = self.failed_deletes().contains(partition);
+            let is_failed_delete = self.failed_deletes.lock().contains(partition);
             let is_same = topic_id.is_none() || log.topic_id().is_none() || log.topic_id() == topic_id;
             if is_same || !is_failed_delete {
                 let log = self.check_topic(log, topic_id)?;
-                self.failed_deletes().remove(partition);
+                self.failed_deletes.lock().remove(partition);
                 return Ok(log);
             }
             self.delete_locked(partition)?;
@@ -155,7 +156,7 @@ impl LogManager {
         let log = create(&self.storage, dir, &self.memory, partition, &path, topic_id, config, adopted, now);
         let log = match log {
             Ok(log) => {
-                if let Some(known_end) = self.missing().remove(partition) {
+                if let Some(known_end) = self.missing.lock().remove(partition) {
                     log.mark_end_missing(known_end);
                 }
                 log
@@ -171,7 +172,7 @@ impl LogManager {
                 return Err(err);
             }
         };
-        self.map_mut().insert(partition.clone(), Arc::clone(&log));
+        self.logs.write().insert(partition.clone(), Arc::clone(&log));
         tracing::info!(partition = %partition, dir = %dir.path().display(), "log created");
         Ok(log)
     }

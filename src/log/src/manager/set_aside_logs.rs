@@ -15,7 +15,7 @@ use crate::state_file::{self, StateFileError};
 use crate::storage::{LogFile, OpenMode, Storage};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::batch::BatchIter;
 use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
 
@@ -29,7 +29,7 @@ const YEAR_2100: Timestamp = Timestamp(4_102_444_800_000);
 impl LogManager {
     /// All folders that were set aside, from all data directories.
     pub fn set_aside(&self) -> Vec<SetAside> {
-        self.set_aside_logs().clone()
+        self.set_aside_logs.lock().clone()
     }
 
     /// Closes a log and sets its folder aside, with what is known about its topic. When this returns, the log
@@ -40,7 +40,7 @@ impl LogManager {
         partition: &TopicPartition,
         topic: Option<KnownTopic>,
     ) -> Result<bool, StorageError> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         let Some(log) = self.get(partition) else { return Ok(false) };
         log.close()?;
         let at = log.position();
@@ -71,7 +71,7 @@ impl LogManager {
         let offsets = LogOffsets { start: from, end, high_watermark: log.high_watermark().max(from) };
         let is_copy = |one: &SetAside| is_of(one, Some(id), partition) && one.log == Some(offsets);
         let storage = &*self.storage;
-        if self.set_aside_logs().iter().any(is_copy) {
+        if self.set_aside_logs.lock().iter().any(is_copy) {
             // This sync may have failed in an earlier attempt.
             let synced = storage.sync_dir(&log.data_dir());
             return Ok(synced.map_err(|err| StorageError::io("sync", &log.data_dir(), err))?);
@@ -98,13 +98,13 @@ impl LogManager {
     /// Deletes the folders of a topic that were set aside. Returns their number. Housekeeping deletes the
     /// files later.
     pub fn delete_set_aside(&self, topic_id: TopicId) -> Result<usize, StorageError> {
-        let _changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changes = self.changes.lock();
         let deleted: Vec<_> =
-            self.set_aside_logs().iter().filter(|one| one.topic_id == Some(topic_id)).cloned().collect();
+            self.set_aside_logs.lock().iter().filter(|one| one.topic_id == Some(topic_id)).cloned().collect();
         for one in &deleted {
             let Some(dir) = self.dir_of(&one.path) else { continue };
             self.rename_deleted(dir.path(), &one.path, &one.partition, 0)?;
-            self.set_aside_logs().retain(|other| other.path != one.path);
+            self.set_aside_logs.lock().retain(|other| other.path != one.path);
             let synced = self.storage.sync_dir(dir.path());
             synced.map_err(|err| StorageError::io("sync", dir.path(), err))?;
             tracing::info!(partition = %one.partition, path = %one.path.display(), "data that was set aside is deleted");
@@ -120,7 +120,7 @@ impl LogManager {
 
     /// Whether a folder of this topic and partition was set aside.
     pub fn has_set_aside(&self, topic_id: Option<TopicId>, partition: &TopicPartition) -> bool {
-        self.set_aside_logs().iter().any(|one| is_of(one, topic_id, partition))
+        self.set_aside_logs.lock().iter().any(|one| is_of(one, topic_id, partition))
     }
 
     /// Gives a folder that was set aside its original name, and opens its log. `None` if there is no such
@@ -135,7 +135,7 @@ impl LogManager {
         // The same partition may have been set aside several times. Use the longest log.
         let end = |one: &SetAside| one.log.map(|log| log.end);
         let mine = |one: &&SetAside| is_of(one, topic_id, partition);
-        let found = self.set_aside_logs().iter().filter(mine).max_by_key(|one| end(one)).cloned();
+        let found = self.set_aside_logs.lock().iter().filter(mine).max_by_key(|one| end(one)).cloned();
         let Some(found) = found else { return Ok(None) };
         let Some(dir) = self.dir_of(&found.path) else { return Ok(None) };
         dir.volume.check()?;
@@ -147,7 +147,7 @@ impl LogManager {
         let io = |err| StorageError::io("rename", &found.path, err);
         self.storage.rename(&found.path, &path).map_err(io)?;
         self.storage.sync_dir(dir.path()).map_err(io)?;
-        self.set_aside_logs().retain(|other| other.path != found.path);
+        self.set_aside_logs.lock().retain(|other| other.path != found.path);
         let log = Log::open(OpenLog {
             location: location(&self.storage, path.clone(), partition),
             topic_id,
@@ -166,7 +166,7 @@ impl LogManager {
         })?;
         // A crash must not restore deleted records.
         dir.volume.write_log_starts()?;
-        self.map_mut().insert(partition.clone(), Arc::clone(&log));
+        self.logs.write().insert(partition.clone(), Arc::clone(&log));
         // Ignore errors: the note has no meaning in a folder that is in use.
         let _ = self.storage.remove_file(&path.join(SET_ASIDE_NOTE));
         tracing::info!(partition = %partition, end = %log.log_end_offset(), "data that was set aside is in use again");
@@ -190,17 +190,12 @@ impl LogManager {
         );
         let log_bytes = log_bytes(&*self.storage, &path);
         let Note { partition, log, topic } = note;
-        self.set_aside_logs().push(SetAside { partition, topic_id, path, log_bytes, topic, log });
+        self.set_aside_logs.lock().push(SetAside { partition, topic_id, path, log_bytes, topic, log });
         Ok(())
     }
 
     fn dir_of(&self, folder: &Path) -> Option<&DataDir> {
         self.dirs.iter().find(|dir| folder.parent() == Some(dir.path()))
-    }
-
-    fn set_aside_logs(&self) -> MutexGuard<'_, Vec<SetAside>> {
-        // The list is consistent between any two statements.
-        self.set_aside_logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

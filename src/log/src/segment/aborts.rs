@@ -5,14 +5,14 @@
 //! log. The file has no checksum and may be missing, so it is used only if it has the checksum that the segment
 //! knows: see [`SegmentSummary`](crate::summary::SegmentSummary).
 
-use super::{Segment, locked};
+use super::Segment;
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::{self, AbortedTransaction};
 use crate::index::{IndexFile, checksum_with, path_of};
 use crate::storage::Storage;
+use parking_lot::MutexGuard;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 use thalweg_core::Offset;
 use thalweg_core::planted::{Bug, planted};
@@ -27,7 +27,7 @@ impl Segment {
 
     /// Whether the index can be checked without reading the batches.
     pub fn are_aborts_known(&self) -> bool {
-        locked(&self.known).aborts.is_some() || planted(Bug::TrustsAbortIndex)
+        self.known.lock().aborts.is_some() || planted(Bug::TrustsAbortIndex)
     }
 
     /// Whether the segment may have a marker of an aborted transaction.
@@ -37,19 +37,19 @@ impl Segment {
 
     /// Notes that a segment without an index has no abort marker.
     pub fn note_no_aborts(&self) {
-        locked(&self.known).aborts = Some(0);
+        self.known.lock().aborts = Some(0);
     }
 
     /// Takes what is known about the index from the segment that had the same files.
     pub fn inherit_aborts(&self, from: &Segment) {
         self.has_aborts.store(from.has_aborts(), Ordering::Release);
-        let checksum = locked(&from.known).aborts;
-        locked(&self.known).aborts = checksum;
+        let checksum = from.known.lock().aborts;
+        self.known.lock().aborts = checksum;
     }
 
     /// Notes that the index may lack entries.
     pub fn doubt_aborts(&self) {
-        locked(&self.known).aborts = None;
+        self.known.lock().aborts = None;
     }
 
     /// Notes that the segment has an index file. It is read when it is needed.
@@ -60,13 +60,13 @@ impl Segment {
     /// Adds a transaction whose abort marker was appended. The entry is in memory until
     /// [`Segment::store_aborts`].
     pub fn note_aborted(&self, aborted: AbortedTransaction) {
-        let mut guard = locked(&self.aborts);
+        let mut guard = self.aborts.lock();
         // The index of an active segment is loaded when the log is opened.
         let index = guard.get_or_insert_with(|| AbortIndex::empty(self.abort_index_path()));
         // An index that was just built from the log may have the entry.
         if index.last().is_none_or(|last| last.last_offset < aborted.last_offset) {
             index.push(aborted);
-            let mut known = locked(&self.known);
+            let mut known = self.known.lock();
             known.aborts = known.aborts.map(|checksum| checksum_with(checksum, &[aborted]));
         }
         self.has_aborts.store(true, Ordering::Release);
@@ -93,7 +93,7 @@ impl Segment {
 
     /// Writes the entries in memory to the file. Can be repeated after an error.
     pub fn store_aborts(&self) -> Result<(), StorageError> {
-        match &mut *locked(&self.aborts) {
+        match &mut *self.aborts.lock() {
             Some(index) if self.has_aborts() => index.store(&*self.location.storage).map_err(|err| {
                 StorageError::io("store the aborted transactions in", &self.abort_index_path(), err)
             }),
@@ -103,7 +103,7 @@ impl Segment {
 
     /// Makes the index stable. Returns whether there was anything to sync.
     pub fn sync_aborts(&self, storage: &dyn Storage) -> Result<bool, StorageError> {
-        match &mut *locked(&self.aborts) {
+        match &mut *self.aborts.lock() {
             Some(index) if self.has_aborts() => index.sync(storage).map_err(|err| {
                 StorageError::io("sync the aborted transactions in", &self.abort_index_path(), err)
             }),
@@ -171,7 +171,7 @@ impl Segment {
         let index = guard.as_mut().ok_or(ErrorKind::InvalidData)?;
         let keep = index.partition_point(storage, |aborted| aborted.last_offset < end)?;
         index.truncate(storage, keep)?;
-        let mut known = locked(&self.known);
+        let mut known = self.known.lock();
         known.aborts = known.aborts.and(index.checksum());
         Ok(())
     }
@@ -185,7 +185,7 @@ impl Segment {
     ) -> Result<Option<Offset>, ReadError> {
         // Hold the lock while the log is read. An entry for a marker that is appended meanwhile is added
         // later.
-        let mut guard = locked(&self.aborts);
+        let mut guard = self.aborts.lock();
         let (entries, is_complete) = build()?;
         let first = entries.first().map(|aborted| aborted.last_offset);
         let mut index = AbortIndex::empty(self.abort_index_path());
@@ -204,7 +204,7 @@ impl Segment {
         };
         // If an old file could not be removed, it is emptied later.
         self.has_aborts.store(first.is_some() || stored.is_err(), Ordering::Release);
-        locked(&self.known).aborts = index.checksum().filter(|_| is_complete);
+        self.known.lock().aborts = index.checksum().filter(|_| is_complete);
         *guard = Some(index);
         if let Err(err) = stored {
             tracing::warn!(
@@ -229,11 +229,11 @@ impl Segment {
 
     /// The index, loaded from its file if necessary.
     fn abort_index(&self) -> io::Result<MutexGuard<'_, Option<AbortIndex>>> {
-        let mut guard = locked(&self.aborts);
+        let mut guard = self.aborts.lock();
         if guard.is_none() {
             let path = self.abort_index_path();
             let index = if self.has_aborts() { self.read_aborts(path)? } else { AbortIndex::empty(path) };
-            if locked(&self.known).aborts.is_some_and(|expected| index.checksum() != Some(expected)) {
+            if self.known.lock().aborts.is_some_and(|expected| index.checksum() != Some(expected)) {
                 return Err(io::Error::new(ErrorKind::InvalidData, "the file is not as it was written"));
             }
             *guard = Some(index);

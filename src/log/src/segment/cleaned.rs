@@ -17,9 +17,7 @@
 //! wait in the page cache, and the next sync of an append would wait for them (ADR 22).
 
 use super::aligned_buffer::AlignedBuffer;
-use super::{
-    BatchScan, LOG_EXTENSION, Location, Scanned, Segment, index::SegmentIndex, locked, summary::Known,
-};
+use super::{BatchScan, LOG_EXTENSION, Location, Scanned, Segment, index::SegmentIndex, summary::Known};
 use crate::cleaner::DutyCycle;
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
@@ -247,7 +245,7 @@ impl CleanedSegment {
             }
         }
         let new = Segment::adopt(location, base, config, written, file);
-        *locked(&new.known) = Known::written(aborts.checksum());
+        *new.known.lock() = Known::written(aborts.checksum());
         if aborts.len() > 0 {
             new.found_abort_index();
         }

@@ -1,6 +1,6 @@
 //! Compares a segment's file with the first batch that the segment is known to have.
 
-use super::{Segment, locked};
+use super::Segment;
 use crate::first_batches::FirstBatch;
 use std::sync::atomic::Ordering;
 use thalweg_core::batch::{BatchHeader, HEADER_LEN, check_crc};
@@ -8,7 +8,7 @@ use thalweg_core::batch::{BatchHeader, HEADER_LEN, check_crc};
 impl Segment {
     /// The first batch that the segment must have, if it is known.
     pub fn first_batch(&self) -> Option<FirstBatch> {
-        *locked(&self.first_batch)
+        *self.first_batch.lock()
     }
 
     /// Whether the file belongs to another partition. Then none of its batches may be used.
@@ -18,7 +18,7 @@ impl Segment {
 
     /// Sets the first batch after it was written or removed.
     pub(super) fn set_first_batch(&self, batch: Option<FirstBatch>) {
-        *locked(&self.first_batch) = batch;
+        *self.first_batch.lock() = batch;
         self.foreign.store(false, Ordering::Release);
     }
 
@@ -28,10 +28,10 @@ impl Segment {
     pub fn check_first_batch(&self, expected: Option<FirstBatch>) {
         let Some(found) = self.read_first_batch(expected) else { return };
         if expected.is_some_and(|expected| expected.contradicts(found)) {
-            *locked(&self.first_batch) = expected;
+            *self.first_batch.lock() = expected;
             self.foreign.store(true, Ordering::Release);
         } else {
-            *locked(&self.first_batch) = Some(found);
+            *self.first_batch.lock() = Some(found);
         }
     }
 

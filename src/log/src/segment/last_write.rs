@@ -5,7 +5,7 @@
 //! file is used. If records were copied from another replica or the file was rewritten, that time is wrong
 //! and is corrected. `manager/clock_lag.rs` handles a machine whose clock was behind.
 
-use super::{Segment, locked};
+use super::Segment;
 use crate::storage::OpenMode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -95,7 +95,7 @@ impl Segment {
             return true;
         }
         // A closed file stays closed, because all segments of a broker may need a correction at once.
-        let open = locked(&self.file).clone();
+        let open = self.file.lock().clone();
         let file = open.map_or_else(|| self.location.storage.open(&self.path(), OpenMode::ReadWrite), Ok);
         let stored = file.and_then(|file| file.set_modified(now.wall.saturating_add_millis(-age)));
         if let Err(error) = &stored {

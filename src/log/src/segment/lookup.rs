@@ -1,8 +1,8 @@
 //! Finds batches in a segment with the help of its index.
 
-use super::{BatchScan, MaxTimestamp, ScanError, Scanned, Segment, index::SegmentIndex, loaded, locked};
+use super::{BatchScan, MaxTimestamp, ScanError, Scanned, Segment, index::SegmentIndex, loaded};
 use crate::error::{ReadError, StorageError};
-use std::sync::MutexGuard;
+use parking_lot::MutexGuard;
 use thalweg_core::{Offset, Timestamp};
 
 impl Segment {
@@ -73,13 +73,13 @@ impl Segment {
     /// The largest timestamp of the first batch, which decides when the segment rolls. `None` if the segment
     /// is empty.
     pub fn first_timestamp(&self) -> Result<Option<Timestamp>, ReadError> {
-        if let Some(found) = *locked(&self.first_timestamp) {
+        if let Some(found) = *self.first_timestamp.lock() {
             return Ok(Some(found));
         }
         let file = self.open_file()?;
         let first = BatchScan::headers(&*file, 0, self.size()).next();
         let found = first.map_err(|err| self.scan_error(err))?.map(|batch| batch.header.max_timestamp);
-        *locked(&self.first_timestamp) = found;
+        *self.first_timestamp.lock() = found;
         Ok(found)
     }
 
@@ -127,16 +127,16 @@ impl Segment {
 
     /// The index, loaded from its files or rebuilt.
     pub(super) fn index(&self) -> Result<MutexGuard<'_, Option<SegmentIndex>>, ReadError> {
-        let mut guard = locked(&self.index);
+        let mut guard = self.index.lock();
         if guard.is_none() && self.size() == 0 {
             *guard = Some(self.new_index());
-            locked(&self.known).is_time_checked = true;
+            self.known.lock().is_time_checked = true;
         }
         if guard.is_none() {
             let found =
                 SegmentIndex::open(&*self.location.storage, &self.location.dir, self.base, self.size());
             let found = found.map_err(|err| StorageError::io("read the index of", &self.path(), err))?;
-            let expected = locked(&self.known).expected_max.take();
+            let expected = self.known.lock().expected_max.take();
             let max = |index: &SegmentIndex| index.max().map_or(Timestamp::NONE, |max| max.timestamp);
             let is_expected = |index: &SegmentIndex| expected.is_none_or(|expected| expected == max(index));
             *guard = match found.filter(|index| is_expected(index) && self.fits(index)) {
@@ -193,7 +193,7 @@ impl Segment {
         if self.size() > 0 {
             tracing::info!(partition = %self.location.partition, segment = %self.base, "rebuilt the index");
         }
-        locked(&self.known).is_time_checked = true;
+        self.known.lock().is_time_checked = true;
         index.finish(self.base);
         // Files with these names belong to another segment now.
         if self.is_retired() {
@@ -208,7 +208,7 @@ impl Segment {
     }
 
     pub(super) fn rebuild_index(&self) -> Result<(), ReadError> {
-        let mut guard = locked(&self.index);
+        let mut guard = self.index.lock();
         let built = self.build_index()?;
         *guard = Some(built);
         Ok(())

@@ -28,10 +28,11 @@ use crate::storage::{LogFile, OpenMode, Storage};
 use aborts::AbortIndex;
 use index::SegmentIndex;
 use last_write::LastWrite;
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use summary::Known;
 use thalweg_core::{Offset, Timestamp, TopicPartition};
 
@@ -90,12 +91,6 @@ pub(crate) struct Segment {
     retired: AtomicBool,
 }
 
-/// Locks a mutex and ignores poison. The data is consistent between any two statements, so a panic in another
-/// thread does no harm.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Segment {
     /// Creates an empty segment and its file. The file's name is stable only after the folder is synced.
     pub fn create(location: Location, base: Offset, config: &LogConfig) -> io::Result<Segment> {
@@ -123,7 +118,7 @@ impl Segment {
     fn empty(location: Location, base: Offset, config: &LogConfig, file: Arc<dyn LogFile>) -> Segment {
         let index = SegmentIndex::empty(&location.dir, base);
         let new = Segment::assemble(location, base, config, 0, file, Some(index), LastWrite::never());
-        *locked(&new.known) = Known::written(Some(0));
+        *new.known.lock() = Known::written(Some(0));
         new
     }
 
@@ -247,7 +242,7 @@ impl Segment {
     /// The file. Opens it if it is closed.
     pub fn file(&self) -> io::Result<Arc<dyn LogFile>> {
         self.used.store(true, Ordering::Relaxed);
-        let mut file = locked(&self.file);
+        let mut file = self.file.lock();
         if let Some(file) = &*file {
             return Ok(Arc::clone(file));
         }
@@ -264,12 +259,12 @@ impl Segment {
     /// The file, unless it must be opened first.
     pub fn file_if_open(&self) -> Option<Arc<dyn LogFile>> {
         self.used.store(true, Ordering::Relaxed);
-        self.file.try_lock().ok()?.clone()
+        self.file.try_lock()?.clone()
     }
 
     /// Whether the file is open.
     pub fn is_open(&self) -> bool {
-        locked(&self.file).is_some()
+        self.file.lock().is_some()
     }
 
     /// Whether some bytes are not synced.
@@ -279,7 +274,7 @@ impl Segment {
 
     /// Closes the file. The next use opens it again.
     pub fn close_file(&self) {
-        *locked(&self.file) = None;
+        *self.file.lock() = None;
     }
 
     /// Whether the segment was used since the last call.
@@ -301,17 +296,17 @@ impl Segment {
         if !self.used.swap(false, Ordering::Relaxed) {
             // Check the mark while holding each lock, because [`Segment::retire`] sets the mark before it
             // takes the locks.
-            let mut file = locked(&self.file);
+            let mut file = self.file.lock();
             if !self.is_retired() {
                 *file = None;
             }
             drop(file);
-            if let Some(index) = &mut *locked(&self.index)
+            if let Some(index) = &mut *self.index.lock()
                 && !self.is_retired()
             {
                 index.unmap();
             }
-            if let Some(aborts) = &mut *locked(&self.aborts)
+            if let Some(aborts) = &mut *self.aborts.lock()
                 && !self.is_retired()
             {
                 aborts.unmap();

@@ -1,6 +1,6 @@
 //! What is known about the derived files of a segment. See [`SegmentSummary`].
 
-use super::{Segment, locked};
+use super::Segment;
 use crate::error::ReadError;
 use crate::summary::SegmentSummary;
 use thalweg_core::{Offset, Timestamp};
@@ -32,7 +32,7 @@ impl Known {
 impl Segment {
     /// Lets the indexes be compared with a summary when they are loaded.
     pub fn expect(&self, summary: &SegmentSummary) {
-        let mut known = locked(&self.known);
+        let mut known = self.known.lock();
         (known.aborts, known.expected_max) = (Some(summary.aborts), Some(summary.max_timestamp));
         known.is_time_checked = true;
         if summary.aborts != 0 {
@@ -42,34 +42,34 @@ impl Segment {
 
     /// Notes that the segment ends at `end`, and the checksum of its leader epochs.
     pub fn note_closed(&self, end: Offset, epochs: u32) {
-        locked(&self.known).closed = Some((end, epochs));
+        self.known.lock().closed = Some((end, epochs));
     }
 
     /// The offset and the checksum of the last producer snapshot in this segment or at its end.
     pub fn snapshot(&self) -> Option<(Offset, u32)> {
-        locked(&self.known).snapshot
+        self.known.lock().snapshot
     }
 
     /// Remembers the offset and the checksum of a producer snapshot, if there is one.
     pub fn note_snapshot(&self, snapshot: Option<(Offset, u32)>) {
-        let mut known = locked(&self.known);
+        let mut known = self.known.lock();
         known.snapshot = snapshot.or(known.snapshot);
     }
 
     /// The first offset of the oldest transaction that was open when the segment began. `find` reads it from the
     /// log at the first call.
     pub fn open_before(&self, find: impl FnOnce() -> Result<Offset, ReadError>) -> Result<Offset, ReadError> {
-        if let Some(known) = locked(&self.known).open_before {
+        if let Some(known) = self.known.lock().open_before {
             return Ok(known);
         }
         let found = find()?;
-        locked(&self.known).open_before = Some(found);
+        self.known.lock().open_before = Some(found);
         Ok(found)
     }
 
     /// Whether the time index is known to end with the largest timestamp.
     pub fn is_time_checked(&self) -> bool {
-        locked(&self.known).is_time_checked
+        self.known.lock().is_time_checked
     }
 
     /// Compares the end of the time index with all batches, unless it is known to be right. Appends can go on.
@@ -83,13 +83,13 @@ impl Segment {
         if stored < scanned || (stored > scanned && self.size() == size) {
             self.rebuild_index()?;
         }
-        locked(&self.known).is_time_checked = true;
+        self.known.lock().is_time_checked = true;
         Ok(())
     }
 
     /// The summary of the segment as it was last closed. `None` if its indexes were not checked yet.
     pub fn summary(&self) -> Option<SegmentSummary> {
-        let known = locked(&self.known);
+        let known = self.known.lock();
         let ((end, epochs), aborts) = known.closed.zip(known.aborts).filter(|_| known.is_time_checked)?;
         let snapshot =
             known.snapshot.filter(|(offset, _)| *offset == end).map_or(0, |(_, checksum)| checksum);

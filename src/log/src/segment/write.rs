@@ -1,6 +1,6 @@
 //! Changes a segment: append, close, sync, truncate, delete.
 
-use super::{LOG_EXTENSION, Scanned, Segment, WriteFailure, index::SegmentIndex, loaded, locked};
+use super::{LOG_EXTENSION, Scanned, Segment, WriteFailure, index::SegmentIndex, loaded};
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
 use crate::first_batches::FirstBatch;
@@ -59,10 +59,10 @@ impl Segment {
     /// Makes batches visible to readers after [`Segment::write`], and adds them to the index.
     pub fn publish(&self, batches: impl Iterator<Item = Scanned>) {
         let mut end = self.size();
-        let mut guard = locked(&self.index);
+        let mut guard = self.index.lock();
         for batch in batches {
             if batch.position == 0 {
-                *locked(&self.first_timestamp) = Some(batch.header.max_timestamp);
+                *self.first_timestamp.lock() = Some(batch.header.max_timestamp);
                 self.set_first_batch(FirstBatch::of(&batch.header, self.base));
             }
             if let Some(index) = &mut *guard {
@@ -84,10 +84,10 @@ impl Segment {
     /// Loads the index if it is not loaded. The index of the active segment is always loaded, because
     /// `publish` needs it.
     pub fn load_index(&self) -> Result<(), ReadError> {
-        let mut index = locked(&self.index);
+        let mut index = self.index.lock();
         if index.is_none() && self.size() > 0 && self.is_tiny() {
             *index = Some(self.scan_index()?);
-            locked(&self.known).is_time_checked = true;
+            self.known.lock().is_time_checked = true;
         }
         drop(index);
         self.index().map(drop)
@@ -129,7 +129,7 @@ impl Segment {
     fn finish_index(&self) -> Result<(), StorageError> {
         let io = |action, err| StorageError::io(action, &self.path(), err);
         // An index that is not loaded is already on disk. The index of an empty segment has no content.
-        if let Some(index) = &mut *locked(&self.index)
+        if let Some(index) = &mut *self.index.lock()
             && self.size() > 0
         {
             index.finish(self.base);
@@ -170,7 +170,7 @@ impl Segment {
     /// anything to sync.
     pub fn sync_index(&self, storage: &dyn Storage) -> Result<bool, StorageError> {
         let synced = self.sync_aborts(storage)?;
-        match &mut *locked(&self.index) {
+        match &mut *self.index.lock() {
             Some(index) => index
                 .sync(storage)
                 .map(|others| synced || others)
@@ -181,7 +181,7 @@ impl Segment {
 
     /// Writes the index entries in memory to the files.
     pub fn store_index(&self) -> Result<(), StorageError> {
-        match &mut *locked(&self.index) {
+        match &mut *self.index.lock() {
             Some(index) => index
                 .store(&*self.location.storage)
                 .map_err(|err| StorageError::io("store the index of", &self.path(), err)),
@@ -192,7 +192,7 @@ impl Segment {
     /// Deletes index files that may be incomplete. The index in memory stays in use if it needs no file.
     /// Otherwise it is rebuilt from the log at its next use.
     pub fn discard_stored_index(&self) {
-        let mut index = locked(&self.index);
+        let mut index = self.index.lock();
         self.remove_index_files();
         if index.as_ref().is_some_and(|index| !index.is_fresh()) {
             *index = None;
@@ -224,7 +224,7 @@ impl Segment {
             file.sync_data().map_err(io)?;
             self.rebuild_index()?;
             if position == 0 {
-                *locked(&self.first_timestamp) = None;
+                *self.first_timestamp.lock() = None;
                 self.set_first_batch(None);
             }
         }
@@ -239,8 +239,8 @@ impl Segment {
         }
         // Recovery writes the undamaged batches again, which changes the modification time.
         self.file_time_changed();
-        *locked(&self.index) = Some(index);
-        locked(&self.known).is_time_checked = true;
+        *self.index.lock() = Some(index);
+        self.known.lock().is_time_checked = true;
     }
 
     /// Deletes the files. The file with the batches is first, so that remaining index files are recognised as

@@ -2,9 +2,10 @@
 
 use super::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
 use crate::parallel::for_all;
+use parking_lot::Mutex;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use thalweg_core::Timestamp;
 
 /// A storage whose syncs do nothing and whose renames wait. [`BatchedStorage::finish`] makes everything
@@ -33,7 +34,7 @@ impl BatchedStorage {
         let Some(batch) = self.storage.begin_batch(dir)? else { return Ok(None) };
         write();
         batch.sync()?;
-        let renames = std::mem::take(&mut *self.renames.lock().unwrap_or_else(PoisonError::into_inner));
+        let renames = std::mem::take(&mut *self.renames.lock());
         if renames.is_empty() {
             return Ok(Some(()));
         }
@@ -63,7 +64,7 @@ impl Storage for BatchedStorage {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut renames = self.renames.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut renames = self.renames.lock();
         renames.push((from.to_owned(), to.to_owned()));
         Ok(())
     }

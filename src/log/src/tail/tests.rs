@@ -112,7 +112,7 @@ fn the_queue_does_not_grow_by_what_was_dropped() {
         push(&tail, i, 100);
         read(&tail, reader, i).unwrap();
     }
-    assert!(lock(&budget.queue).len() <= 2 * MAX_RELEASED_ENTRIES);
+    assert!(budget.queue.lock().len() <= 2 * MAX_RELEASED_ENTRIES);
 }
 
 #[test]

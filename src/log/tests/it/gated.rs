@@ -1,10 +1,11 @@
 //! A storage in which a test can block a call or make it panic. So the test can force a rare order of two
 //! threads.
 
+use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_log::storage::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
 
@@ -36,37 +37,33 @@ pub struct Gates {
 }
 
 impl Gates {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Call, String), Gate>> {
-        self.gates.lock().unwrap()
-    }
-
     /// Blocks the next call on a file with this name.
     pub fn shut(&self, call: Call, name: &str) {
-        self.lock().insert((call, name.to_owned()), Gate::Shut);
+        self.gates.lock().insert((call, name.to_owned()), Gate::Shut);
     }
 
     /// Makes the next call on a file with this name panic.
     pub fn trap(&self, call: Call, name: &str) {
-        self.lock().insert((call, name.to_owned()), Gate::Trapped);
+        self.gates.lock().insert((call, name.to_owned()), Gate::Trapped);
     }
 
     /// Waits until a call is blocked.
     pub fn wait_for(&self, call: Call, name: &str) {
         let key = (call, name.to_owned());
         let waits = |gates: &mut BTreeMap<_, Gate>| gates.get(&key) != Some(&Gate::Reached);
-        let (_gates, timeout) = self.changed.wait_timeout_while(self.lock(), TEST_TIMEOUT, waits).unwrap();
+        let timeout = self.changed.wait_while_for(&mut self.gates.lock(), waits, TEST_TIMEOUT);
         assert!(!timeout.timed_out(), "no {call:?} on {name}");
     }
 
     /// Lets the blocked call continue.
     pub fn open(&self, call: Call, name: &str) {
-        self.lock().remove(&(call, name.to_owned()));
+        self.gates.lock().remove(&(call, name.to_owned()));
         self.changed.notify_all();
     }
 
     fn pass(&self, call: Call, path: &Path) {
         let key = (call, path.file_name().unwrap().to_string_lossy().into_owned());
-        let mut gates = self.lock();
+        let mut gates = self.gates.lock();
         let Some(gate) = gates.get_mut(&key) else { return };
         if *gate == Gate::Trapped {
             gates.remove(&key);
@@ -76,7 +73,7 @@ impl Gates {
         *gate = Gate::Reached;
         self.changed.notify_all();
         let shut = |gates: &mut BTreeMap<_, Gate>| gates.contains_key(&key);
-        let (_gates, timeout) = self.changed.wait_timeout_while(gates, TEST_TIMEOUT, shut).unwrap();
+        let timeout = self.changed.wait_while_for(&mut gates, shut, TEST_TIMEOUT);
         assert!(!timeout.timed_out(), "nobody opened the gate of {}", path.display());
     }
 }

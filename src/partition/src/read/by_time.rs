@@ -1,6 +1,6 @@
 //! Finds records by their timestamps, in the object store and on the disk.
 
-use super::remote::{uploaded, within_time_limit};
+use super::tier::{uploaded, within_time_limit};
 use crate::errors;
 use crate::replicas::Partition;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ type Found = Option<(Offset, Timestamp)>;
 pub async fn first_at(partition: &Arc<Partition>, at: Timestamp) -> Result<Found, ApiError> {
     loop {
         let older = older_records(partition).await?;
-        if let Some(found) = in_store(partition, older.as_deref(), at).await? {
+        if let Some(found) = in_tier(partition, older.as_deref(), at).await? {
             return Ok(Some(found));
         }
         let found = on_disk(partition, move |log| log.offset_for_timestamp(at)).await?;
@@ -41,7 +41,7 @@ pub async fn latest(partition: &Arc<Partition>) -> Result<Found, ApiError> {
         maxima.sort_unstable();
         // The first segment's latest record may be deleted.
         for max in maxima.into_iter().rev().take(2) {
-            if let Some(found) = in_store(partition, older.as_deref(), max).await? {
+            if let Some(found) = in_tier(partition, older.as_deref(), max).await? {
                 return Ok(Some(found));
             }
         }
@@ -68,10 +68,10 @@ fn covers(partition: &Partition, older: Option<&Manifest>) -> bool {
     partition.log().log_start_offset() <= older.map_or(Offset::ZERO, Manifest::end).max(partition.log_start())
 }
 
-async fn in_store(partition: &Partition, older: Option<&Manifest>, at: Timestamp) -> Result<Found, ApiError> {
+async fn in_tier(partition: &Partition, older: Option<&Manifest>, at: Timestamp) -> Result<Found, ApiError> {
     let Some(older) = older else { return Ok(None) };
     within_time_limit(partition, async {
-        partition.remote().store()?.reads().offset_for_timestamp(older, at).await
+        partition.tier().broker()?.reads().offset_for_timestamp(older, at).await
     })
     .await
 }

@@ -3,14 +3,15 @@
 mod batches;
 pub mod by_time;
 pub mod divergence;
-pub(crate) mod remote;
+pub(crate) mod tier;
 
 pub use batches::Batches;
 pub use thalweg_log::ReadBound;
 
 use crate::errors;
 use crate::replicas::Partition;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::Offset;
 use thalweg_core::stored_read::Ends;
@@ -59,10 +60,10 @@ pub async fn read<F: Future<Output: Send + 'static>>(
     loop {
         let log_start = partition.log_start();
         if wanted.from < log_start {
-            return Err(remote::out_of_range(partition, wanted.from));
+            return Err(tier::out_of_range(partition, wanted.from));
         }
         if !is_local(partition, wanted.from) {
-            let batches = remote::read(partition, wanted).await?;
+            let batches = tier::read(partition, wanted).await?;
             if !batches.pieces.is_empty() || !batches.has_more() || !is_local(partition, batches.next_offset)
             {
                 return Ok(batches);
@@ -113,7 +114,7 @@ fn read_blocking(partition: &Partition, wanted: Read) -> Result<Batches, ApiErro
         log.read(at, max_bytes, wanted.bound, whole_first)
     });
     read.map_err(|error| match error {
-        ReadError::OffsetOutOfRange { requested, .. } => remote::out_of_range(partition, requested),
+        ReadError::OffsetOutOfRange { requested, .. } => tier::out_of_range(partition, requested),
         error => errors::of_read(&error, log.high_watermark()),
     })
 }

@@ -9,7 +9,7 @@ use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::Partition;
-use crate::tier::{continues_store, start_at_tier};
+use crate::tier::{continues_tier, start_at_tier};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
     let mut copies = 0;
     let tier = partition.tier_state();
     loop {
-        if let Some(tier) = tier.filter(|tier| !continues_store(log, tier))
+        if let Some(tier) = tier.filter(|tier| !continues_tier(log, tier))
             && let Err(error) =
                 start_at_tier(Arc::clone(&engine.replicas), Arc::clone(partition), epoch, tier.end, None)
                     .await

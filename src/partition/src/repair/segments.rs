@@ -3,7 +3,7 @@
 use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
-use crate::read::remote::read_once;
+use crate::read::tier::read_once;
 use crate::replicas::HandOverReason;
 use crate::replicas::Partition;
 use bytes::Bytes;
@@ -85,7 +85,7 @@ async fn copy(
         for id in other_replicas::others(engine, partition) {
             repair = copy_from(partition, repair, |at| from_replica(engine, partition, id, at)).await;
         }
-        repair = copy_from(partition, repair, |at| from_store(partition, at)).await;
+        repair = copy_from(partition, repair, |at| from_tier(partition, at)).await;
         if is_done(&repair) || !may_drop {
             break;
         }
@@ -125,7 +125,7 @@ async fn from_replica(engine: &Arc<Engine>, partition: &Partition, id: BrokerId,
     Ok((answer.record_batches, Offset(answer.next_offset)))
 }
 
-async fn from_store(partition: &Arc<Partition>, from: Offset) -> Copy {
+async fn from_tier(partition: &Arc<Partition>, from: Offset) -> Copy {
     let (end, max_bytes) = (Offset(i64::MAX), CHUNK_BYTES as usize);
     let read =
         read_once(partition, Read { from, end, max_bytes, whole_first: true, needs_aborted: false }).await?;

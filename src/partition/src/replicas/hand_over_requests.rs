@@ -1,8 +1,9 @@
 //! Partitions that this broker leads but cannot serve, so that another replica should lead them.
 
 use super::Partition;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::{LeaderEpoch, TopicPartition};
 use tokio::sync::Notify;
 
@@ -48,7 +49,7 @@ impl HandOverRequests {
         let Some(leader_epoch) = partition.leading().map(|role| role.leader_epoch) else { return };
         let name = partition.topic_partition().clone();
         let request = HandOver { partition: Arc::clone(partition), leader_epoch, reason };
-        let mut requests = self.lock();
+        let mut requests = self.requests.lock();
         match requests.get_mut(&name) {
             // Damage counts more than a full disk.
             Some(known) if known.leader_epoch == leader_epoch => known.reason = known.reason.max(reason),
@@ -60,24 +61,19 @@ impl HandOverRequests {
 
     /// Waits until there are requests. Safe to drop and call again.
     pub async fn requested(&self) {
-        while self.lock().is_empty() {
+        while self.requests.lock().is_empty() {
             self.notify.notified().await;
         }
     }
 
     /// Takes at most `most` requests that still apply.
     pub fn take(&self, most: usize) -> Vec<HandOver> {
-        let mut requests = self.lock();
+        let mut requests = self.requests.lock();
         requests.retain(|_, request| request.is_current());
         let rest = match requests.keys().nth(most).cloned() {
             Some(first) => requests.split_off(&first),
             None => BTreeMap::new(),
         };
         std::mem::replace(&mut *requests, rest).into_values().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, HandOver>> {
-        // Nothing panics under this lock.
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,8 +1,9 @@
 //! Partitions whose ISR should be checked soon, because a follower caught up or stopped.
 
 use super::Partition;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use thalweg_core::{PartitionId, TopicId};
 use tokio::sync::Notify;
 
@@ -17,13 +18,13 @@ impl IsrChecks {
     /// Requests a check.
     pub fn request(&self, partition: &Arc<Partition>) {
         let key = (partition.topic_id(), partition.topic_partition().partition);
-        self.requested.lock().unwrap_or_else(PoisonError::into_inner).insert(key, Arc::clone(partition));
+        self.requested.lock().insert(key, Arc::clone(partition));
         self.notify.notify_one();
     }
 
     /// Waits for requests and takes them. Safe to drop and call again.
     pub async fn next(&self) -> HashMap<(TopicId, PartitionId), Arc<Partition>> {
         self.notify.notified().await;
-        std::mem::take(&mut *self.requested.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.requested.lock())
     }
 }

@@ -103,37 +103,42 @@ pub enum Outcome {
 impl LeaderState {
     /// The state at the start of a leader epoch. The log ends at `epoch_start`. The members of the ISR count
     /// as caught up.
-    pub fn new(me: BrokerId, terms: &LeaderMetadata<'_>, epoch_start: Offset, now: Instant) -> LeaderState {
+    pub fn new(
+        me: BrokerId,
+        metadata: &LeaderMetadata<'_>,
+        epoch_start: Offset,
+        now: Instant,
+    ) -> LeaderState {
         let mut state = LeaderState {
             me,
-            leader_epoch: terms.leader_epoch,
+            leader_epoch: metadata.leader_epoch,
             epoch_start,
-            partition_epoch: terms.partition_epoch,
+            partition_epoch: metadata.partition_epoch,
             isr: Vec::new(),
             min_isr: 1,
-            write_caching: terms.write_caching,
+            write_caching: metadata.write_caching,
             followers: Vec::new(),
             proposal: None,
         };
-        state.apply_terms(terms, now);
+        state.apply_metadata(metadata, now);
         state
     }
 
     /// Takes newer metadata of the same leader epoch. A newer partition epoch ends the current proposal.
-    pub fn update(&mut self, terms: &LeaderMetadata<'_>, now: Instant) {
-        if terms.partition_epoch > self.partition_epoch {
-            self.partition_epoch = terms.partition_epoch;
+    pub fn update(&mut self, metadata: &LeaderMetadata<'_>, now: Instant) {
+        if metadata.partition_epoch > self.partition_epoch {
+            self.partition_epoch = metadata.partition_epoch;
             self.proposal = None;
         }
-        self.apply_terms(terms, now);
+        self.apply_metadata(metadata, now);
     }
 
-    fn apply_terms(&mut self, terms: &LeaderMetadata<'_>, now: Instant) {
-        let before = std::mem::replace(&mut self.isr, terms.isr.to_vec());
-        self.min_isr = terms.min_isr();
-        self.write_caching = terms.write_caching;
-        self.followers.retain(|follower| terms.replicas.contains(&follower.id));
-        for &id in terms.replicas {
+    fn apply_metadata(&mut self, metadata: &LeaderMetadata<'_>, now: Instant) {
+        let before = std::mem::replace(&mut self.isr, metadata.isr.to_vec());
+        self.min_isr = metadata.min_isr();
+        self.write_caching = metadata.write_caching;
+        self.followers.retain(|follower| metadata.replicas.contains(&follower.id));
+        for &id in metadata.replicas {
             if id != self.me && self.followers.iter().all(|follower| follower.id != id) {
                 self.followers.push(Follower::new(id));
             }

@@ -15,13 +15,14 @@ use super::table::{Replica, Table, TopicReplicas};
 use super::{Assignment, Assignments, CatchUpCounts, Unreachable};
 use crate::errors;
 use crate::recovery::PreviousMetadata;
-use crate::tier::{RemoteStore, continues_store};
+use crate::tier::{BrokerTier, continues_tier};
 use crate::topic_settings::{TopicSettings, log_config};
 use crate::trace::Tracing;
 use crate::write_pace::WritePace;
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use thalweg_client::controllers::ClusterClock;
 use thalweg_core::metadata::codec::encode_image;
 use thalweg_core::metadata::command::BrokerRef;
@@ -59,7 +60,7 @@ pub struct ReplicaManager {
     pace: WritePace,
     /// The newest incarnation of each follower that has sent a ping.
     pinging: Mutex<BTreeMap<BrokerId, BrokerRef>>,
-    store: Option<Arc<RemoteStore>>,
+    tier: Option<Arc<BrokerTier>>,
 }
 
 /// What this broker has of a partition.
@@ -99,18 +100,18 @@ impl ReplicaManager {
             unreachable: Arc::default(),
             pace: WritePace::default(),
             pinging: Mutex::default(),
-            store: None,
+            tier: None,
         }
     }
 
     /// The same manager, for a broker with this object store.
-    pub fn with_store(self, store: Option<Arc<RemoteStore>>) -> ReplicaManager {
-        ReplicaManager { store, ..self }
+    pub fn with_tier(self, tier: Option<Arc<BrokerTier>>) -> ReplicaManager {
+        ReplicaManager { tier, ..self }
     }
 
     /// The broker's object store, if it has one.
-    pub fn store(&self) -> Option<&Arc<RemoteStore>> {
-        self.store.as_ref()
+    pub fn tier(&self) -> Option<&Arc<BrokerTier>> {
+        self.tier.as_ref()
     }
 
     /// The logs.
@@ -120,12 +121,12 @@ impl ReplicaManager {
 
     /// Notes that a follower has sent a ping.
     pub(crate) fn pinged_by(&self, follower: BrokerRef) {
-        self.pinging.lock().unwrap_or_else(PoisonError::into_inner).insert(follower.id, follower);
+        self.pinging.lock().insert(follower.id, follower);
     }
 
     /// Whether a follower's version can serve readers. Only those versions send pings.
     pub fn can_serve_readers(&self, follower: BrokerRef) -> bool {
-        self.pinging.lock().unwrap_or_else(PoisonError::into_inner).get(&follower.id) == Some(&follower)
+        self.pinging.lock().get(&follower.id) == Some(&follower)
     }
 
     /// How long to wait before asking again whether records may be appended. Zero unless too many bytes are not synced.
@@ -209,7 +210,7 @@ impl ReplicaManager {
     /// [`find`](ReplicaManager::find) returns the error. The next image and
     /// [`retry_failed`](ReplicaManager::retry_failed) try again.
     pub fn reconcile(&self, image: &Arc<MetadataImage>, clock: &ClusterClock) {
-        let mut applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut applied = self.applied.lock();
         if image.version() < applied.version() {
             return;
         }
@@ -241,7 +242,7 @@ impl ReplicaManager {
     /// Tries again to open the logs that could not be opened: the disk may have space again. Blocks for file
     /// I/O. Does nothing if there are none.
     pub fn retry_failed(&self, clock: &ClusterClock) {
-        let applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+        let applied = self.applied.lock();
         let mut table = Table::clone(&self.table.load());
         let retried = topics_with_failed_logs(&table, &applied);
         let (mut gone, mut missing) = (Vec::new(), Vec::new());
@@ -278,15 +279,15 @@ impl ReplicaManager {
     /// Keeps `lost` in the data directories until the controllers have its users, tokens, rules, roles and
     /// quotas, or a user has given them up.
     pub(crate) fn protect_saved_access(&self, lost: PreviousMetadata) {
-        *self.lost.lock().unwrap_or_else(PoisonError::into_inner) = lost;
+        *self.lost.lock() = lost;
     }
 
     /// Saves the metadata that the partitions here have reached, unless it is saved already. Blocks for file
     /// I/O. Returns the number of partitions in that metadata.
     pub fn save_metadata(&self) -> usize {
-        let image = Arc::clone(&self.applied.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let image = Arc::clone(&self.applied.lock());
+        let mut saved = self.saved.lock();
+        let mut lost = self.lost.lock();
         if image.version() > *saved && !lost.image().is_some_and(|lost| image.lacks_access_of(lost)) {
             *lost = PreviousMetadata::default();
             match self.logs.save_metadata(&encode_image(&image)) {
@@ -384,7 +385,7 @@ impl ReplicaManager {
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
     ) -> Result<bool, AppendError> {
-        let _applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+        let _applied = self.applied.lock();
         let role = Role::clone(&partition.role());
         if role.leader != self.me || role.leader_epoch != epoch || partition.is_retired() {
             return Ok(false);
@@ -403,7 +404,7 @@ impl ReplicaManager {
         partition: &Arc<Partition>,
         follower: &FollowersLog,
     ) -> Result<bool, AppendError> {
-        let _applied = self.applied.lock().unwrap_or_else(PoisonError::into_inner);
+        let _applied = self.applied.lock();
         let role = Role::clone(&partition.role());
         let log = partition.log();
         if role.leader != self.me || !log.may_lead() || !partition.resign(follower) {
@@ -426,7 +427,7 @@ impl ReplicaManager {
         leaders: (LeaderEpoch, Offset),
     ) -> Result<(), ReadError> {
         let Some(from) = partition.log().cuts_committed(leaders) else { return Ok(()) };
-        let image = Arc::clone(&self.applied.lock().unwrap_or_else(PoisonError::into_inner));
+        let image = Arc::clone(&self.applied.lock());
         let (name, id) = (partition.topic_partition(), partition.topic_id());
         // With the lowest version, the copy never replaces data of the topic itself.
         let topic = known_topic(&image, name, Some(id));
@@ -467,7 +468,7 @@ impl ReplicaManager {
         }
         // Only an unclean election or a lost disk leaves a leader without the records that were uploaded.
         if let Some(tier) =
-            role.tier.as_deref().filter(|tier| role.leader == self.me && !continues_store(log, tier))
+            role.tier.as_deref().filter(|tier| role.leader == self.me && !continues_tier(log, tier))
         {
             log.mark_end_missing(tier.end);
         }
@@ -536,7 +537,7 @@ impl ReplicaManager {
             "partition opened"
         );
         let partition = Partition::new(wanted.partition, topic.id, self.me, log, role, self.tracing.clone());
-        self.store.iter().for_each(|store| partition.remote().set_store(store));
+        self.tier.iter().for_each(|tier| partition.tier().set_broker(tier));
         self.assignments.post(Assignment::of(&partition, self.me));
         Ok(partition)
     }

@@ -14,11 +14,12 @@ use super::role::{IsrProposal, Role};
 use super::traffic::Traffic;
 use super::waiter::{Slot, Slots, Waiter};
 use crate::replicas::leader_state::{LeaderState, Outcome, Stale};
-use crate::tier::Remote;
+use crate::tier::ReplicaTier;
 use crate::trace::{FollowerSpans, TracedBatch, Traces, Tracing};
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::replication::ReplicaProgress;
@@ -65,7 +66,7 @@ pub struct Partition {
     followers: Slots,
     traffic: Traffic,
     traces: Traces,
-    remote: Remote,
+    tier: ReplicaTier,
 }
 
 impl Partition {
@@ -96,7 +97,7 @@ impl Partition {
             followers: Slots::default(),
             traffic: Traffic::default(),
             traces: Traces::new(tracing),
-            remote: Remote::default(),
+            tier: ReplicaTier::default(),
         });
         let listener: Arc<dyn FlushListener> = Arc::clone(&partition) as Arc<dyn FlushListener>;
         partition.log.set_flush_listener(Arc::downgrade(&listener));
@@ -120,8 +121,8 @@ impl Partition {
     }
 
     /// What this replica knows about its segments in the object store.
-    pub(crate) fn remote(&self) -> &Remote {
-        &self.remote
+    pub(crate) fn tier(&self) -> &ReplicaTier {
+        &self.tier
     }
 
     /// Counters of the partition's records and bytes.
@@ -203,7 +204,7 @@ impl Partition {
     /// broker leads.
     pub fn pauses(&self) -> Vec<String> {
         let mut all: Vec<String> = self.paused().iter().map(|why| why.to_string()).collect();
-        if let Some(state) = &*self.leader() {
+        if let Some(state) = &*self.leader.lock() {
             all.extend(state.pauses().map(str::to_owned));
         }
         all
@@ -213,7 +214,7 @@ impl Partition {
     /// because appends can begin as soon as the role is set.
     pub fn set_role(&self, role: Role) {
         let now = Instant::now();
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         assert!(
             role.leader_epoch >= self.role.load().leader_epoch,
             "the leader epoch of {} went back",
@@ -223,12 +224,12 @@ impl Partition {
             match &mut *leader {
                 Some(state) if state.leader_epoch() == role.leader_epoch => {
                     self.traffic.isr_moved(self.role.load().isr.len(), role.isr.len());
-                    state.update(&role.terms(), now);
+                    state.update(&role.leader_metadata(), now);
                 }
                 state => {
                     self.traces.end_leadership();
                     let start = self.log.log_end_offset();
-                    *state = Some(LeaderState::new(self.me, &role.terms(), start, now));
+                    *state = Some(LeaderState::new(self.me, &role.leader_metadata(), start, now));
                     self.epoch_start.store(start.get(), Ordering::Release);
                     self.isr_flushed.store(0, Ordering::Release);
                     self.resigned_for_uncommitted.store(false, Ordering::Release);
@@ -240,7 +241,7 @@ impl Partition {
             self.epoch_start.store(0, Ordering::Release);
         }
         let write_caching = role.settings.write_caching;
-        self.log.set_has_remote_records(role.tier.as_ref().is_some_and(|tier| tier.may_have_records()));
+        self.log.set_has_tiered_records(role.tier.as_ref().is_some_and(|tier| tier.may_have_records()));
         if role.tier.as_ref().is_none_or(|tier| tier.is_outdated || !tier.has_records()) {
             self.log.set_uploaded_end(Offset::ZERO);
         }
@@ -268,7 +269,7 @@ impl Partition {
         self.followers.mark_all();
         // Use the current role: write caching may have been switched off since the append.
         if self.role.load().settings.write_caching {
-            if let Some(state) = &*self.leader() {
+            if let Some(state) = &*self.leader.lock() {
                 self.advance(state);
             }
         } else {
@@ -280,7 +281,7 @@ impl Partition {
     /// [`appended`](Partition::appended). The spans end when the followers and the high watermark have passed
     /// the batch.
     pub fn traced(&self, batch: TracedBatch) {
-        let leader = self.leader();
+        let leader = self.leader.lock();
         // The high watermark of a later leadership says nothing about this batch.
         let state = leader.as_ref().filter(|state| state.leader_epoch() == batch.leader_epoch());
         if let Some(state) = state {
@@ -299,7 +300,7 @@ impl Partition {
     /// Readers of committed records may continue if it has passed an open transaction.
     pub fn log_start_moved(&self) {
         self.followers.mark_all();
-        if let Some(state) = &*self.leader() {
+        if let Some(state) = &*self.leader.lock() {
             self.advance(state);
         }
     }
@@ -308,7 +309,7 @@ impl Partition {
     /// high watermark, up to the log end. Then it requests a flush, unless the topic has write caching. After
     /// the flush the slots [for replication](Partition::register_follower) are marked.
     pub fn followed(&self, leaders_high_watermark: Offset) {
-        let leader = self.leader();
+        let leader = self.leader.lock();
         // If this broker leads by now, the high watermark of the earlier leader is outdated.
         if leader.is_none() {
             self.log.set_high_watermark(leaders_high_watermark);
@@ -335,7 +336,7 @@ impl Partition {
     /// continues if it has appended any record.
     pub fn resign(&self, follower: &FollowersLog) -> bool {
         let last_epoch = self.log.position().last_epoch.unwrap_or(LeaderEpoch::NONE);
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         let Some(state) = &*leader else { return false };
         let begun = state.epoch_start();
         if self.log.high_watermark() > begun {
@@ -425,20 +426,20 @@ impl Partition {
     /// A follower takes no records until it follows again. `None` if the message does not count, as for
     /// [`follow`](Partition::follow).
     pub fn follower_paused(&self, who: BrokerRef, leader_epoch: LeaderEpoch, why: &str) -> Option<()> {
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         leader.as_mut().filter(|state| state.leader_epoch() == leader_epoch)?.pause(who, why).ok()
     }
 
     /// The followers that take records, as far as this leader knows.
     pub fn active_followers(&self) -> Vec<BrokerId> {
-        self.leader().as_ref().map(LeaderState::active_followers).unwrap_or_default()
+        self.leader.lock().as_ref().map(LeaderState::active_followers).unwrap_or_default()
     }
 
     /// Whether the positions of this follower count: it follows in `leader_epoch`, and this broker leads in
     /// that epoch. If they do not, the follower must [`follow`](Partition::follow) again. It may have been
     /// removed and added again without noticing.
     pub fn is_followed_by(&self, who: BrokerRef, leader_epoch: LeaderEpoch) -> bool {
-        let leader = self.leader();
+        let leader = self.leader.lock();
         leader.as_ref().is_some_and(|state| state.leader_epoch() == leader_epoch && state.is_followed_by(who))
     }
 
@@ -449,7 +450,7 @@ impl Partition {
         take: impl FnOnce(&mut LeaderState, Offset, Instant) -> Result<(), Stale>,
     ) -> Option<bool> {
         let now = Instant::now();
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         // A message to the leader of another epoch must not move anything (catalogue 3).
         let state = leader.as_mut().filter(|state| state.leader_epoch() == leader_epoch)?;
         take(state, self.log.log_end_offset(), now).ok()?;
@@ -459,7 +460,7 @@ impl Partition {
 
     /// The position that a follower has reported to this leader.
     pub fn follower_progress(&self, id: BrokerId) -> Option<ReplicaProgress> {
-        self.leader().as_ref()?.progress(id)
+        self.leader.lock().as_ref()?.progress(id)
     }
 
     /// The ISR to ask the controllers for, if it should change. The proposal counts as sent after this call.
@@ -469,7 +470,7 @@ impl Partition {
         max_lag: Duration,
         epoch_of: impl Fn(BrokerId) -> Option<BrokerEpoch>,
     ) -> Option<IsrProposal> {
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         let state = leader.as_mut().filter(|_| !self.is_retired())?;
         let (high_watermark, end) = (self.log.high_watermark(), self.log.log_end_offset());
         let isr = state.propose(own_epoch, high_watermark, end, max_lag, Instant::now(), epoch_of)?;
@@ -482,7 +483,7 @@ impl Partition {
 
     /// Takes the outcome of a proposal. Returns whether to propose again later.
     pub fn isr_proposal_ended(&self, proposal: &IsrProposal, outcome: Outcome) -> bool {
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         let Some(state) = leader.as_mut().filter(|state| state.leader_epoch() == proposal.leader_epoch)
         else {
             return false;
@@ -495,7 +496,7 @@ impl Partition {
     /// Lets the high watermark move again if a follower has not joined the ISR in time. Returns whether it
     /// still stops for another follower.
     pub fn release_high_watermark(&self) -> bool {
-        let mut leader = self.leader();
+        let mut leader = self.leader.lock();
         let Some(state) = leader.as_mut() else { return false };
         if state.release_high_watermark(Instant::now()) {
             self.advance(state);
@@ -505,12 +506,7 @@ impl Partition {
 
     /// Whether the high watermark stops for a follower that may join the ISR.
     pub fn is_high_watermark_held(&self) -> bool {
-        self.leader().as_ref().is_some_and(LeaderState::is_high_watermark_held)
-    }
-
-    fn leader(&self) -> MutexGuard<'_, Option<LeaderState>> {
-        // The state is valid after every change under this lock.
-        self.leader.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leader.lock().as_ref().is_some_and(LeaderState::is_high_watermark_held)
     }
 
     fn mark_everyone(&self) {
@@ -555,7 +551,7 @@ impl Partition {
 
 impl FlushListener for Partition {
     fn flushed(&self, _up_to: Offset) {
-        match &*self.leader() {
+        match &*self.leader.lock() {
             Some(state) => self.advance(state),
             // The follower reports the flush to its leader. The last stable offset may have moved too.
             None => self.mark_everyone(),

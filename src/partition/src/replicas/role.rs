@@ -57,11 +57,11 @@ impl Role {
     /// How many replicas must be in sync for `acks=all`. The same number lets the high watermark move. So a
     /// write is accepted exactly if it can be committed.
     pub fn min_isr(&self) -> usize {
-        self.terms().min_isr()
+        self.leader_metadata().min_isr()
     }
 
     /// The part that [`LeaderState`](crate::replicas::leader_state::LeaderState) needs.
-    pub(super) fn terms(&self) -> LeaderMetadata<'_> {
+    pub(super) fn leader_metadata(&self) -> LeaderMetadata<'_> {
         LeaderMetadata {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,

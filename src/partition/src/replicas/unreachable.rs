@@ -1,8 +1,8 @@
 //! The brokers from which this broker cannot copy records, because it does not reach them. Each heartbeat
 //! reports them to the controllers, which then choose leaders that can be reached.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::BrokerId;
 use tokio::time::Instant;
@@ -20,28 +20,23 @@ pub struct Unreachable {
 impl Unreachable {
     /// That broker could not be connected to, or did not answer.
     pub fn failed(&self, id: BrokerId, now: Instant) {
-        self.lock().entry(id).or_insert(now);
+        self.since.lock().entry(id).or_insert(now);
     }
 
     /// That broker was reached, or has left the cluster.
     pub fn forget(&self, id: BrokerId) {
-        self.lock().remove(&id);
+        self.since.lock().remove(&id);
     }
 
     /// Whether that broker could not be reached at the last attempt.
     pub fn contains(&self, id: BrokerId) -> bool {
-        self.lock().contains_key(&id)
+        self.since.lock().contains_key(&id)
     }
 
     /// The brokers that have been unreachable for long enough to be reported.
     pub fn lasting(&self, now: Instant) -> Vec<BrokerId> {
         let lasts = |since: &Instant| now.saturating_duration_since(*since) >= REPORTED_AFTER;
-        self.lock().iter().filter(|(_, since)| lasts(since)).map(|(id, _)| *id).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Instant>> {
-        // A map is valid after every step.
-        self.since.lock().unwrap_or_else(PoisonError::into_inner)
+        self.since.lock().iter().filter(|(_, since)| lasts(since)).map(|(id, _)| *id).collect()
     }
 }
 

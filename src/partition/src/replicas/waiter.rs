@@ -10,14 +10,10 @@
 //! A stream registers one [`Slot`] for each partition and keeps it. A mark means "look at this partition
 //! again". The reason can be a new high watermark, a new leader, a deleted topic or a failed log.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
-
-// Nothing panics under these locks, and their values are valid after every step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A waiting stream or call. Only one task may use it to wait.
 #[derive(Debug, Default)]
@@ -56,7 +52,7 @@ impl Waiter {
     /// Moves the indexes of the marked slots to `out`. [Acknowledge](Slot::acknowledge) each slot before you
     /// look at its partition; otherwise it is never marked again.
     pub fn take_ready(&self, out: &mut Vec<u32>) {
-        out.append(&mut lock(&self.ready));
+        out.append(&mut self.ready.lock());
     }
 }
 
@@ -74,7 +70,7 @@ impl Slot {
     /// acknowledged.
     pub fn mark(&self) {
         if !self.queued.swap(true, Ordering::AcqRel) {
-            lock(&self.waiter.ready).push(self.index);
+            self.waiter.ready.lock().push(self.index);
             self.waiter.notify.notify_one();
         }
     }
@@ -103,7 +99,7 @@ pub struct Slots {
 impl Slots {
     /// Marks every slot.
     pub fn mark_all(&self) {
-        for slot in lock(&self.slots).iter() {
+        for slot in self.slots.lock().iter() {
             slot.mark();
         }
     }
@@ -111,7 +107,7 @@ impl Slots {
     /// Marks the slots that have asked for it since the last call.
     pub fn mark_requested(&self) {
         fence(Ordering::SeqCst);
-        for slot in lock(&self.slots).iter() {
+        for slot in self.slots.lock().iter() {
             // A plain load first, because nearly always no slot has asked.
             if slot.is_requested.load(Ordering::Relaxed) && slot.is_requested.swap(false, Ordering::AcqRel) {
                 slot.mark();
@@ -121,12 +117,12 @@ impl Slots {
 
     /// Adds a slot. Look at the partition after this call, not before: earlier changes do not mark the slot.
     pub fn add(&self, slot: Arc<Slot>) {
-        lock(&self.slots).push(slot);
+        self.slots.lock().push(slot);
     }
 
     /// Removes a slot.
     pub fn remove(&self, slot: &Arc<Slot>) {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         if let Some(at) = slots.iter().position(|other| Arc::ptr_eq(other, slot)) {
             slots.swap_remove(at);
         }
@@ -139,7 +135,7 @@ impl Slots {
     /// How many slots there are.
     #[cfg(test)]
     pub fn len(&self) -> usize {
-        lock(&self.slots).len()
+        self.slots.lock().len()
     }
 }
 

@@ -1,10 +1,10 @@
 //! [`Leader`]: what the leader of a partition does with the object store. It does one thing at a time, so it never
 //! deletes what it is about to commit.
 
-use super::RemoteStore;
+use super::BrokerTier;
 use super::task::{StepError, TierContext, raise_start};
 use crate::replicas::Partition;
-use crate::topic_settings::RemoteStorage;
+use crate::topic_settings::TierMode;
 use std::sync::Arc;
 use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
 use thalweg_core::planted::{Bug, planted};
@@ -21,7 +21,7 @@ const SWEEP_AT_LEAST: u32 = 24 * 60;
 /// The leader of a partition in one epoch.
 pub(super) struct Leader<'a> {
     pub context: &'a TierContext,
-    pub store: &'a RemoteStore,
+    pub tier: &'a BrokerTier,
     pub partition: &'a Arc<Partition>,
     pub epoch: LeaderEpoch,
     /// The highest number of a manifest that was seen in the folder.
@@ -36,14 +36,14 @@ pub(super) struct Leader<'a> {
 impl<'a> Leader<'a> {
     pub fn new(
         context: &'a TierContext,
-        store: &'a RemoteStore,
+        tier: &'a BrokerTier,
         partition: &'a Arc<Partition>,
         epoch: LeaderEpoch,
     ) -> Self {
-        let next_sweep = Instant::now() + store.long_interval() * SWEEP_AFTER_COMMIT;
+        let next_sweep = Instant::now() + tier.long_interval() * SWEEP_AFTER_COMMIT;
         Leader {
             context,
-            store,
+            tier,
             partition,
             epoch,
             last_number: 0,
@@ -65,20 +65,20 @@ impl<'a> Leader<'a> {
 
     /// Does what is due. Returns whether more can be uploaded at once.
     pub async fn step(&mut self) -> Result<bool, StepError> {
-        let mode = self.partition.role().settings.remote_storage;
-        if !self.partition.uses_store() && self.state().manifest.is_none() {
+        let mode = self.partition.role().settings.tier_mode;
+        if !self.partition.uses_tier() && self.state().manifest.is_none() {
             return Ok(false);
         }
         if planted(Bug::SweepAfterRestore) && self.state().is_outdated && self.state().manifest.is_none() {
-            thalweg_tier::topics::purge(self.store.objects(), self.store.owner(), self.partition.topic_id())
+            thalweg_tier::topics::purge(self.tier.objects(), self.tier.owner(), self.partition.topic_id())
                 .await?;
         }
         let mut manifest = self.current_manifest().await?;
-        if mode == RemoteStorage::Deleting && self.state().has_records() {
+        if mode == TierMode::Deleting && self.state().has_records() {
             let start = self.partition.log().log_start_offset().max(self.state().start);
             manifest = self.commit(Manifest::new(manifest.folder().clone(), start), None).await?;
         }
-        if self.partition.uses_store() {
+        if self.partition.uses_tier() {
             self.expire(&manifest).await?;
         }
         if manifest.start() < self.state().start {
@@ -87,7 +87,7 @@ impl<'a> Leader<'a> {
         manifest = self.close_gap(manifest).await?;
         manifest = self.repair(manifest).await?;
         self.sweep(&manifest).await?;
-        if mode != RemoteStorage::Uploading {
+        if mode != TierMode::Uploading {
             return Ok(false);
         }
         let manifest = self.partition.manifest().await?;
@@ -127,7 +127,7 @@ impl<'a> Leader<'a> {
         manifest.raise_start(before.start);
         let number = self.last_number.max(before.manifest.map_or(0, |id| id.number)).saturating_add(1);
         let id = ManifestId { number, leader_epoch: self.epoch, attempt: rand::random() };
-        let manifest = Arc::new(manifest.store(self.store.objects(), id).await?);
+        let manifest = Arc::new(manifest.store(self.tier.objects(), id).await?);
         let mut state = manifest.state();
         let as_before = (state.end == before.end && before.has_records()).then_some(before.last_epoch);
         state.last_epoch = last_epoch.or(as_before).unwrap_or(state.last_epoch);
@@ -143,21 +143,21 @@ impl<'a> Leader<'a> {
             if error.retriable() == Retriable::No || !leads {
                 return Err(error.into());
             }
-            tokio::time::sleep(self.store.interval()).await;
+            tokio::time::sleep(self.tier.interval()).await;
         }
-        self.partition.remote().keep(Arc::clone(&manifest));
+        self.partition.tier().keep(Arc::clone(&manifest));
         self.next_sweep =
-            self.next_sweep.min(Instant::now() + self.store.long_interval() * SWEEP_AFTER_COMMIT);
+            self.next_sweep.min(Instant::now() + self.tier.long_interval() * SWEEP_AFTER_COMMIT);
         Ok(manifest)
     }
 
     /// Lists the folder if that is due: notes lost objects, and deletes unused ones when their readers have had time.
     async fn sweep(&mut self, manifest: &Manifest) -> Result<(), StepError> {
-        let (store, now) = (self.store, Instant::now());
-        if let Some((_, keys)) = self.unused.as_ref().filter(|(from, _)| *from <= now && store.may_delete()) {
-            let _turn = store.turn().await;
-            if store.may_delete() {
-                thalweg_tier::delete(store.objects(), keys.clone()).await?;
+        let (tier, now) = (self.tier, Instant::now());
+        if let Some((_, keys)) = self.unused.as_ref().filter(|(from, _)| *from <= now && tier.may_delete()) {
+            let _turn = tier.turn().await;
+            if tier.may_delete() {
+                thalweg_tier::delete(tier.objects(), keys.clone()).await?;
                 self.unused = None;
             }
         }
@@ -165,20 +165,20 @@ impl<'a> Leader<'a> {
             return Ok(());
         }
         let listing = {
-            let _turn = store.turn().await;
-            Listing::of(store.objects(), manifest.folder().clone()).await?
+            let _turn = tier.turn().await;
+            Listing::of(tier.objects(), manifest.folder().clone()).await?
         };
-        listing.incomplete(manifest).for_each(|id| self.partition.remote().note_damage(id.clone()));
-        self.next_sweep = now + store.long_interval() * SWEEP_AT_LEAST;
+        listing.incomplete(manifest).for_each(|id| self.partition.tier().note_damage(id.clone()));
+        self.next_sweep = now + tier.long_interval() * SWEEP_AT_LEAST;
         if !listing.has(manifest) {
             let mut again = manifest.clone();
             again.forget_pages();
             return self.commit(again, None).await.map(drop);
         }
         // After a loss of metadata, a replica may need later segments until they are uploaded again.
-        let kept_from = if self.partition.uses_store() { manifest.end() } else { Offset(i64::MAX) };
+        let kept_from = if self.partition.uses_tier() { manifest.end() } else { Offset(i64::MAX) };
         let keys = listing.unused(manifest, self.epoch, kept_from);
-        self.unused = (!keys.is_empty()).then(|| (Instant::now() + store.long_interval(), keys));
+        self.unused = (!keys.is_empty()).then(|| (Instant::now() + tier.long_interval(), keys));
         Ok(())
     }
 }

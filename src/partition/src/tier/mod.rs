@@ -8,16 +8,18 @@
 //! A log knows only its disk. [`Partition::log_start`](crate::replicas::Partition::log_start) is the first offset of
 //! both together.
 
+mod broker;
 mod leader;
-mod remote;
+mod replica;
 mod search;
 mod start;
-mod store;
 mod task;
+#[cfg(test)]
+mod tests;
 mod upload;
 
-pub use remote::UploadLag;
-pub(crate) use remote::{Remote, continues_store};
+pub use broker::{BrokerTier, TierCounts};
+pub use replica::UploadLag;
+pub(crate) use replica::{ReplicaTier, continues_tier};
 pub(crate) use start::start_at_tier;
-pub use store::{RemoteStore, StoreCounts};
 pub use task::{BeforeUpload, Propose, TierContext, raise_start, run};

@@ -1,6 +1,6 @@
 //! Finds the manifest of a partition if the metadata does not know it, or names one that is gone.
 
-use super::continues_store;
+use super::continues_tier;
 use super::leader::Leader;
 use super::task::StepError;
 use std::sync::Arc;
@@ -12,21 +12,21 @@ impl Leader<'_> {
     /// The committed manifest. If the store may have a better one, that is committed first.
     pub(super) async fn current_manifest(&mut self) -> Result<Arc<Manifest>, StepError> {
         let (state, local_start) = (self.state(), self.partition.log().log_start_offset());
-        let has_gap = state.end < local_start && self.partition.uses_store();
-        let is_loaded = self.partition.remote().loaded().and_then(|loaded| loaded.id()) == state.manifest;
-        let _turn = if is_loaded && !has_gap && !state.is_outdated { None } else { self.store.turn().await };
+        let has_gap = state.end < local_start && self.partition.uses_tier();
+        let is_loaded = self.partition.tier().loaded().and_then(|loaded| loaded.id()) == state.manifest;
+        let _turn = if is_loaded && !has_gap && !state.is_outdated { None } else { self.tier.turn().await };
         let committed = match self.partition.manifest().await {
             Ok(manifest) if !state.is_outdated && !has_gap => return Ok(manifest),
             Err(error) if !error.is_loss() => return Err(error.into()),
             committed => committed,
         };
-        let listing = Listing::of(self.store.objects(), self.partition.folder(self.store)).await?;
+        let listing = Listing::of(self.tier.objects(), self.partition.folder(self.tier)).await?;
         self.last_number = listing.manifests().next().map_or(0, |newest| newest.number);
         self.unused = None;
         let found = match (self.search(&listing, state, local_start).await?, committed) {
             (Some(found), _) => found,
             (None, _) if !state.has_records() || local_start <= state.start => {
-                Manifest::new(self.partition.folder(self.store), local_start.max(state.start))
+                Manifest::new(self.partition.folder(self.tier), local_start.max(state.start))
             }
             // The gap is closed later.
             (None, Ok(committed)) if !state.is_outdated => return Ok(committed),
@@ -64,12 +64,12 @@ impl Leader<'_> {
             (manifest.end() >= local_start).then_some(())?;
             [local_start.max(state.end), local_start].into_iter().find_map(|needed| {
                 manifest.keep_below(needed);
-                continues_store(log, &manifest.state()).then(|| manifest.clone())
+                continues_tier(log, &manifest.state()).then(|| manifest.clone())
             })
         };
-        let (objects, mut is_any_lost) = (self.store.objects(), state.has_records());
+        let (objects, mut is_any_lost) = (self.tier.objects(), state.has_records());
         for id in Vec::from_iter(listing.manifests()) {
-            match Manifest::load(objects, self.partition.folder(self.store), id).await.map(fit) {
+            match Manifest::load(objects, self.partition.folder(self.tier), id).await.map(fit) {
                 Ok(Some(found)) => return Ok(Some(found)),
                 Ok(None) => {}
                 Err(error) if error.is_loss() => is_any_lost = true,
@@ -79,6 +79,6 @@ impl Leader<'_> {
         if !is_any_lost || local_start <= state.start {
             return Ok(None);
         }
-        Ok(listing.rebuild(objects, self.store.reads(), state.start, local_start).await?.and_then(fit))
+        Ok(listing.rebuild(objects, self.tier.reads(), state.start, local_start).await?.and_then(fit))
     }
 }

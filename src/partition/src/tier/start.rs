@@ -43,8 +43,8 @@ pub(crate) async fn start_at_tier(
 
 /// The manifest, and the state of the producers at its `end`.
 async fn load(partition: &Arc<Partition>, end: Offset) -> Result<(Option<Arc<Manifest>>, Bytes), TierError> {
-    let store = partition.remote().store()?;
-    let _turn = store.turn().await;
+    let tier = partition.tier().broker()?;
+    let _turn = tier.turn().await;
     let mut found = None;
     let producers = async {
         let manifest = found.insert(partition.manifest().await?);
@@ -52,7 +52,7 @@ async fn load(partition: &Arc<Partition>, end: Offset) -> Result<(Option<Arc<Man
         match last {
             // The producers of another cluster mean nothing here.
             Some(last) if last.id.folder != *manifest.folder() => Ok(Bytes::new()),
-            Some(last) => Ok(store.reads().end_state(last).await?.producers),
+            Some(last) => Ok(tier.reads().end_state(last).await?.producers),
             None => {
                 Err(TierError::OutOfRange { requested: end, start: manifest.start(), end: manifest.end() })
             }

@@ -1,7 +1,7 @@
 //! Runs one task for each replica that uses the object store.
 
 use super::leader::Leader;
-use super::{RemoteStore, continues_store};
+use super::{BrokerTier, continues_tier};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::{Lookup, Partition};
@@ -26,7 +26,7 @@ pub type Propose = Box<dyn Fn(TierChange) -> BoxFuture<'static, Result<(), ApiEr
 
 /// Saves what a restore needs to read the records that exist now, apart from their topic's description.
 pub type BeforeUpload =
-    Box<dyn Fn(Arc<RemoteStore>) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
+    Box<dyn Fn(Arc<BrokerTier>) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
 
 /// The parts of the broker that the tasks need.
 pub struct TierContext {
@@ -64,7 +64,7 @@ impl TierContext {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StepError {
     #[error(transparent)]
-    Store(#[from] TierError),
+    Tier(#[from] TierError),
     #[error(transparent)]
     Controllers(#[from] ApiError),
     #[error(transparent)]
@@ -87,7 +87,7 @@ pub async fn raise_start(
 /// Runs the tasks until the broker stops. Ends at once without a store.
 pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
     let engine = &context.engine;
-    let Some(store) = engine.replicas.store() else { return Ok(()) };
+    let Some(tier) = engine.replicas.tier() else { return Ok(()) };
     let (mut tasks, mut running) = (JoinSet::new(), HashSet::new());
     let work = async {
         // Retention needs the cluster's time.
@@ -98,16 +98,16 @@ pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
                 running.remove(&Arc::as_ptr(&partition).addr());
             }
             let image = engine.metadata.snapshot();
-            for topic in image.topics().filter(|topic| topic.uses_store()) {
+            for topic in image.topics().filter(|topic| topic.uses_tier()) {
                 for (index, _) in topic.partitions() {
                     if let Lookup::Found(partition) = engine.replicas.find(topic.name.as_str(), index)
                         && running.insert(Arc::as_ptr(&partition).addr())
                     {
-                        tasks.spawn(run_replica(Arc::clone(&context), Arc::clone(store), partition));
+                        tasks.spawn(run_replica(Arc::clone(&context), Arc::clone(tier), partition));
                     }
                 }
             }
-            tokio::time::sleep(store.interval()).await;
+            tokio::time::sleep(tier.interval()).await;
         }
     };
     tokio::select! {
@@ -119,7 +119,7 @@ pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
 /// Does the work of one replica as long as it exists.
 async fn run_replica(
     context: Arc<TierContext>,
-    store: Arc<RemoteStore>,
+    tier: Arc<BrokerTier>,
     partition: Arc<Partition>,
 ) -> Arc<Partition> {
     let (engine, subject) = (&context.engine, partition.topic_partition().to_string());
@@ -128,13 +128,13 @@ async fn run_replica(
     while !partition.is_retired() {
         let epoch = partition.leading().map(|role| role.leader_epoch);
         if leader.as_ref().map(|leader| leader.epoch) != epoch {
-            leader = epoch.map(|epoch| Leader::new(&context, &store, &partition, epoch));
+            leader = epoch.map(|epoch| Leader::new(&context, &tier, &partition, epoch));
         }
         let led = match &mut leader {
             Some(leader) => leader.step().await,
             None => Ok(false),
         };
-        let released = release_local(engine, &store, &partition).await;
+        let released = release_local(engine, &tier, &partition).await;
         match released.and(led) {
             Ok(has_more) => {
                 failures = 0;
@@ -148,8 +148,8 @@ async fn run_replica(
             Err(error) => {
                 failures = failures.saturating_add(1);
                 tracing::debug!(partition = subject, %error, "a step for the object store has failed");
-                if let StepError::Store(error) = error {
-                    store.counts().failed();
+                if let StepError::Tier(error) = error {
+                    tier.counts().failed();
                     // The broker reports a store that does not answer once for all partitions.
                     let is_own = !matches!(error, TierError::Unavailable(_));
                     if is_own && failures >= FAILURES_TO_REPORT && !std::mem::replace(&mut is_reported, true)
@@ -167,7 +167,7 @@ async fn run_replica(
                 }
             }
         }
-        tokio::time::sleep(store.interval()).await;
+        tokio::time::sleep(tier.interval()).await;
     }
     engine.problems.clear(ProblemKind::ObjectStore, &subject);
     engine.problems.clear(ProblemKind::DamagedData, &Leader::damage_subject(&partition));
@@ -176,24 +176,24 @@ async fn run_replica(
 }
 
 /// Lets retention delete the local segments that are in the store, and runs it. That also closes an old active segment.
-async fn release_local(
+pub(super) async fn release_local(
     engine: &Engine,
-    store: &RemoteStore,
+    tier: &BrokerTier,
     partition: &Arc<Partition>,
 ) -> Result<(), StepError> {
     let (log, state) = (Arc::clone(partition.log()), partition.tier_state());
     let mut result = Ok(());
     if let Some(state) =
-        state.filter(|state| state.has_records() && !state.is_outdated && continues_store(&log, state))
+        state.filter(|state| state.has_records() && !state.is_outdated && continues_tier(&log, state))
     {
-        let _turn = match partition.remote().loaded().and_then(|loaded| loaded.id()) >= state.manifest {
+        let _turn = match partition.tier().loaded().and_then(|loaded| loaded.id()) >= state.manifest {
             true => None,
-            false => store.turn().await,
+            false => tier.turn().await,
         };
         // This also shows that this broker has the same store as the leader.
         result = partition.manifest().await.map(|_| {
             // These records are needed for a repair.
-            let damaged = partition.remote().damaged().into_iter().map(|id| id.base);
+            let damaged = partition.tier().damaged().into_iter().map(|id| id.base);
             let damaged = damaged.filter(|base| *base >= log.log_start_offset());
             // The metadata may have changed meanwhile.
             if partition.tier_state() == Some(state) {
@@ -205,7 +205,7 @@ async fn release_local(
         log.set_uploaded_end(log.high_watermark());
     }
     state.inspect(|state| log.raise_log_start(state.start));
-    if partition.uses_store() && log.size_bytes() > 0 {
+    if partition.uses_tier() && log.size_bytes() > 0 {
         let now = engine.clock.latest();
         blocking::run(move || log.apply_retention(now)).await?.map_err(TierError::from)?;
     }

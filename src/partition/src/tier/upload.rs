@@ -32,18 +32,18 @@ enum Source {
 impl Leader<'_> {
     /// Uploads the next closed segments, oldest first, and commits them. Returns whether more are waiting.
     pub(super) async fn upload(&mut self, manifest: &Manifest) -> Result<bool, StepError> {
-        let (log, store) = (self.partition.log(), self.store);
+        let (log, tier) = (self.partition.log(), self.tier);
         let next_upload = |from| log.next_upload(from, self.context.engine.clock.steady());
         if next_upload(manifest.end()).is_none() {
             return Ok(false);
         }
         let end = log.high_watermark();
-        if let Some((before_upload, store)) =
-            self.context.before_upload.as_ref().zip(self.context.engine.replicas.store())
+        if let Some((before_upload, tier)) =
+            self.context.before_upload.as_ref().zip(self.context.engine.replicas.tier())
         {
-            before_upload(Arc::clone(store)).await?;
+            before_upload(Arc::clone(tier)).await?;
         }
-        let turn = store.turn_to_upload().await;
+        let turn = tier.turn_to_upload().await;
         let (mut next, mut bytes, mut failure) = (manifest.clone(), 0, None);
         for _ in 0..SEGMENTS_PER_COMMIT {
             let Some(upload) =
@@ -87,18 +87,18 @@ impl Leader<'_> {
     pub(super) async fn repair(&mut self, mut manifest: Arc<Manifest>) -> Result<Arc<Manifest>, StepError> {
         let (problems, subject) = (&self.context.engine.problems, Leader::damage_subject(self.partition));
         let mut lost: Option<Range<Offset>> = None;
-        let damaged = self.partition.remote().damaged();
+        let damaged = self.partition.tier().damaged();
         if damaged.len() == self.unrepaired.0 && Instant::now() < self.unrepaired.1 {
             return Ok(manifest);
         }
         for id in damaged {
             let Some(old) = manifest.segments().iter().find(|segment| segment.id == id).cloned() else {
-                self.partition.remote().forget_damage(&id);
+                self.partition.tier().forget_damage(&id);
                 continue;
             };
             let range = id.base.max(manifest.start())..old.end;
-            let _turn = self.store.turn_to_upload().await;
-            let state = match self.store.reads().end_state(&old).await {
+            let _turn = self.tier.turn_to_upload().await;
+            let state = match self.tier.reads().end_state(&old).await {
                 Ok(state) if id.folder == *manifest.folder() => state,
                 Err(error) if !error.is_loss() => return Err(error.into()),
                 _ => {
@@ -115,7 +115,7 @@ impl Leader<'_> {
                 }
                 // Somebody may have restored the object.
                 _ if self.is_readable(&manifest, range.clone()).await => {
-                    self.partition.remote().forget_damage(&id)
+                    self.partition.tier().forget_damage(&id)
                 }
                 _ => {
                     lost =
@@ -125,8 +125,7 @@ impl Leader<'_> {
                 }
             }
         }
-        self.unrepaired =
-            (self.partition.remote().damaged().len(), Instant::now() + self.store.long_interval());
+        self.unrepaired = (self.partition.tier().damaged().len(), Instant::now() + self.tier.long_interval());
         match lost {
             Some(Range { start, end }) => {
                 let message = format!(
@@ -148,7 +147,7 @@ impl Leader<'_> {
     async fn is_readable(&self, manifest: &Manifest, Range { start: mut from, end }: Range<Offset>) -> bool {
         while from < end {
             let wanted = Read { from, end, max_bytes: CHUNK_BYTES, whole_first: true, needs_aborted: true };
-            match self.store.reads().read(manifest, wanted).await {
+            match self.tier.reads().read(manifest, wanted).await {
                 Ok(read) if read.next_offset > from => from = read.next_offset,
                 _ => return false,
             }
@@ -160,7 +159,7 @@ impl Leader<'_> {
     /// another leader's when the uploads began, or if objects are lost together with the metadata.
     pub(super) async fn close_gap(&mut self, manifest: Arc<Manifest>) -> Result<Arc<Manifest>, StepError> {
         let gap = manifest.end()..self.partition.log().log_start_offset();
-        if gap.is_empty() || !self.partition.uses_store() {
+        if gap.is_empty() || !self.partition.uses_tier() {
             return Ok(manifest);
         }
         let mut next = Manifest::clone(&manifest);
@@ -223,12 +222,12 @@ impl Leader<'_> {
         state: &EndState,
         last_written: Timestamp,
     ) -> Result<Segment, TierError> {
-        let folder = self.partition.folder(self.store);
+        let folder = self.partition.folder(self.tier);
         let id = SegmentId { folder, base: range.start, leader_epoch: self.epoch, attempt: rand::random() };
         let read = |at| self.read(source, at..range.end);
         let segment =
-            thalweg_tier::upload(self.store.objects(), id, (range.end, state), last_written, read).await?;
-        self.store.counts().uploaded_bytes.fetch_add(segment.bytes, Ordering::Relaxed);
+            thalweg_tier::upload(self.tier.objects(), id, (range.end, state), last_written, read).await?;
+        self.tier.counts().uploaded_bytes.fetch_add(segment.bytes, Ordering::Relaxed);
         Ok(segment)
     }
 

@@ -5,9 +5,9 @@ use super::{Tracing, attributes};
 use crate::replicas::{Partition, Role};
 use opentelemetry::trace::{Span, SpanBuilder, Status, TraceContextExt};
 use opentelemetry::{Context, KeyValue};
+use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 use thalweg_client::trace::to_wire;
 use thalweg_core::{BrokerId, LeaderEpoch, Offset};
@@ -87,7 +87,7 @@ impl Traces {
 
     /// Adds a batch that waits for its commit.
     pub fn add(&self, batch: TracedBatch) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.len() < MAX_WAITING {
             waiting.push(batch.waiting);
             self.count.store(waiting.len(), Ordering::Relaxed);
@@ -101,7 +101,7 @@ impl Traces {
     /// gives the offset below which a follower has everything.
     #[cold]
     pub fn update(&self, high_watermark: Offset, end_of: impl Fn(BrokerId) -> Option<Offset>) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.retain_mut(|batch| !batch.update(high_watermark, &end_of, end_span));
         self.count.store(waiting.len(), Ordering::Relaxed);
     }
@@ -110,7 +110,7 @@ impl Traces {
     /// whether the batches are committed.
     pub fn end_leadership(&self) {
         if self.has_batches() {
-            let all = std::mem::take(&mut *self.lock());
+            let all = std::mem::take(&mut *self.waiting.lock());
             self.count.store(0, Ordering::Relaxed);
             end_all(
                 all,
@@ -124,7 +124,7 @@ impl Traces {
         if !self.has_batches() {
             return Vec::new();
         }
-        let waiting = self.lock();
+        let waiting = self.waiting.lock();
         let sent = waiting.iter().filter(|batch| sent.contains(&batch.last()));
         sent.filter_map(|batch| {
             let span = batch.follower(follower)?.span().span_context().clone();
@@ -132,11 +132,6 @@ impl Traces {
             span.is_valid().then(|| internal::BatchTrace { last_offset, context: Some(to_wire(&span)) })
         })
         .collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<OpenSpans<Context>>> {
-        // The list is valid after every step.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

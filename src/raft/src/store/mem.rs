@@ -4,9 +4,10 @@
 use super::{Identity, LogEntry, RaftStore, Snapshot, Summary, WriteBatch};
 use crate::error::StoreError;
 use crate::store::HardState;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::ClusterId;
 
 /// A step of a write at which a test can simulate a power failure.
@@ -57,46 +58,42 @@ impl MemDisk {
 
     /// Another disk with a copy of this disk's present content.
     pub fn copy(&self) -> MemDisk {
-        let disk = self.lock();
+        let disk = self.0.lock();
         let (identity, contents) = (disk.identity.clone(), disk.contents.clone());
         MemDisk(Arc::new(Mutex::new(Disk { identity, contents, ..Disk::default() })))
     }
 
     /// The number of synced writes.
     pub fn writes(&self) -> u64 {
-        self.lock().writes
+        self.0.lock().writes
     }
 
     /// Sets a hook that is called at each step of each write. If it returns `false`, the power fails at that
     /// step.
     pub fn set_hook(&self, hook: impl FnMut(WritePoint) -> bool + Send + 'static) {
-        self.lock().hook = Some(Box::new(hook));
+        self.0.lock().hook = Some(Box::new(hook));
     }
 
     /// Removes the hook.
     pub fn clear_hook(&self) {
-        self.lock().hook = None;
+        self.0.lock().hook = None;
     }
 
     /// The present content of the disk, as a node would find it after a crash.
     pub fn summary(&self) -> Summary {
-        self.lock().contents.summary()
+        self.0.lock().contents.summary()
     }
 
     /// The log entries on the disk.
     pub fn log(&self) -> Vec<LogEntry> {
-        self.lock().contents.entries.values().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().contents.entries.values().cloned().collect()
     }
 
     fn at(&self, point: WritePoint) -> Result<(), StoreError> {
         // The hook may read the disk, so call it without the lock.
-        let Some(mut hook) = self.lock().hook.take() else { return Ok(()) };
+        let Some(mut hook) = self.0.lock().hook.take() else { return Ok(()) };
         let runs = hook(point);
-        self.lock().hook.get_or_insert(hook);
+        self.0.lock().hook.get_or_insert(hook);
         if runs { Ok(()) } else { Err(StoreError::SimulatedPowerFailure) }
     }
 }
@@ -140,7 +137,7 @@ pub struct MemStore {
 impl MemStore {
     /// Opens the disk. Sets its identity if it is empty.
     pub fn open(disk: &MemDisk, identity: Identity) -> Result<MemStore, StoreError> {
-        let mut inner = disk.lock();
+        let mut inner = disk.0.lock();
         if inner.open {
             return Err(StoreError::InUse { path: PathBuf::from("memory") });
         }
@@ -157,7 +154,7 @@ impl MemStore {
 
 impl Drop for MemStore {
     fn drop(&mut self) {
-        self.disk.lock().open = false;
+        self.disk.0.lock().open = false;
     }
 }
 
@@ -172,7 +169,7 @@ impl RaftStore for MemStore {
         if learned != self.identity {
             self.disk.at(WritePoint::BeforeWrite)?;
             {
-                let mut disk = self.disk.lock();
+                let mut disk = self.disk.0.lock();
                 disk.identity = Some(learned.clone());
                 disk.writes += 1;
             }
@@ -185,7 +182,7 @@ impl RaftStore for MemStore {
     fn begin_incarnation(&mut self) -> Result<u64, StoreError> {
         self.disk.at(WritePoint::BeforeWrite)?;
         let incarnation = {
-            let mut disk = self.disk.lock();
+            let mut disk = self.disk.0.lock();
             disk.contents.incarnation += 1;
             disk.writes += 1;
             disk.contents.incarnation
@@ -199,7 +196,7 @@ impl RaftStore for MemStore {
     }
 
     fn entries(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, StoreError> {
-        let disk = self.disk.lock();
+        let disk = self.disk.0.lock();
         let mut found: Vec<LogEntry> = Vec::new();
         let mut bytes = 0u64;
         for index in low..high {
@@ -214,11 +211,11 @@ impl RaftStore for MemStore {
     }
 
     fn term(&self, index: u64) -> Result<u64, StoreError> {
-        self.disk.lock().contents.entries.get(&index).map(|entry| entry.term).ok_or_else(|| missing(index))
+        self.disk.0.lock().contents.entries.get(&index).map(|entry| entry.term).ok_or_else(|| missing(index))
     }
 
     fn snapshot(&self) -> Result<Option<Snapshot>, StoreError> {
-        Ok(self.disk.lock().contents.snapshot.clone())
+        Ok(self.disk.0.lock().contents.snapshot.clone())
     }
 
     fn stage(&mut self, part: &[u8]) -> Result<(), StoreError> {
@@ -236,7 +233,7 @@ impl RaftStore for MemStore {
             }
         }
         {
-            let mut disk = self.disk.lock();
+            let mut disk = self.disk.0.lock();
             disk.contents.write(batch);
             disk.writes += 1;
         }
@@ -245,7 +242,7 @@ impl RaftStore for MemStore {
 
     fn compact(&mut self, index: u64) -> Result<(), StoreError> {
         let term = {
-            let disk = self.disk.lock();
+            let disk = self.disk.0.lock();
             if index <= disk.contents.log_start.0 {
                 return Ok(());
             }
@@ -253,7 +250,7 @@ impl RaftStore for MemStore {
         };
         self.disk.at(WritePoint::BeforeCompact)?;
         {
-            let mut disk = self.disk.lock();
+            let mut disk = self.disk.0.lock();
             disk.contents.entries = disk.contents.entries.split_off(&(index + 1));
             disk.contents.log_start = (index, term);
         }

@@ -252,7 +252,7 @@ async fn c27_a_read_right_after_an_election_waits_until_the_leader_knows_what_wa
         })
         .await;
     assert!(!cluster.status(new).serving);
-    assert!(!cluster.nodes[&new].machine.0.lock().unwrap().roles.contains(&Role::Leader));
+    assert!(!cluster.nodes[&new].machine.0.lock().roles.contains(&Role::Leader));
     let handle = cluster.handle(new).clone();
     let read = tokio::spawn(async move { handle.read_index().await });
     sleep(Duration::from_secs(2)).await;

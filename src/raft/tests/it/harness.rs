@@ -1,8 +1,9 @@
 //! A group of nodes in one process, with disks and a network in memory and with simulated time.
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{ClusterId, NodeId};
 use thalweg_raft::{
@@ -38,7 +39,7 @@ pub struct Machine(pub Arc<Mutex<Applied>>);
 
 impl Machine {
     pub fn commands(&self) -> Vec<(u64, Vec<u8>)> {
-        self.0.lock().unwrap().commands.clone()
+        self.0.lock().commands.clone()
     }
 
     pub fn texts(&self) -> Vec<String> {
@@ -50,14 +51,14 @@ impl StateMachine for Machine {
     type Output = usize;
 
     fn apply(&mut self, index: u64, command: &[u8]) -> usize {
-        let mut inner = self.0.lock().unwrap();
+        let mut inner = self.0.lock();
         assert!(inner.commands.last().is_none_or(|(last, _)| *last < index), "applied out of order");
         inner.commands.push((index, command.to_vec()));
         inner.commands.len()
     }
 
     fn snapshot(&self) -> Bytes {
-        let inner = self.0.lock().unwrap();
+        let inner = self.0.lock();
         let mut out = Vec::new();
         for (index, command) in &inner.commands {
             out.extend_from_slice(&index.to_be_bytes());
@@ -88,14 +89,14 @@ impl StateMachine for Machine {
             commands.push((u64::from_be_bytes(*index), command.to_vec()));
             snapshot = rest;
         }
-        let mut inner = self.0.lock().unwrap();
+        let mut inner = self.0.lock();
         inner.commands = commands;
         inner.restores += 1;
         Ok(())
     }
 
     fn role_changed(&mut self, role: Role) {
-        self.0.lock().unwrap().roles.push(role);
+        self.0.lock().roles.push(role);
     }
 }
 
@@ -121,14 +122,14 @@ pub struct Net(Arc<Mutex<Wires>>);
 
 impl Net {
     pub fn lose(&self, percent: u64, seed: u64) {
-        let mut wires = self.0.lock().unwrap();
+        let mut wires = self.0.lock();
         wires.loss_percent = percent;
         wires.random = seed | 1;
     }
 
     /// Disconnects a node from all others.
     pub fn isolate(&self, node: u64, all: &[u64]) {
-        let mut wires = self.0.lock().unwrap();
+        let mut wires = self.0.lock();
         for other in all.iter().filter(|other| **other != node) {
             wires.cut.insert((NodeId(node), NodeId(*other)));
             wires.cut.insert((NodeId(*other), NodeId(node)));
@@ -136,31 +137,31 @@ impl Net {
     }
 
     pub fn heal(&self) {
-        let mut wires = self.0.lock().unwrap();
+        let mut wires = self.0.lock();
         wires.cut.clear();
         wires.mute_appends.clear();
         wires.loss_percent = 0;
     }
 
     pub fn mute_appends_of(&self, node: u64) {
-        self.0.lock().unwrap().mute_appends.insert(NodeId(node));
+        self.0.lock().mute_appends.insert(NodeId(node));
     }
 
     /// Calls `watcher` for every message before it is sent. If it returns `false`, the message is dropped.
     pub fn watch(&self, watcher: impl Fn(NodeId, &[u8]) -> bool + Send + Sync + 'static) {
-        self.0.lock().unwrap().watcher = Some(Arc::new(watcher));
+        self.0.lock().watcher = Some(Arc::new(watcher));
     }
 
     pub fn sent(&self, from: u64, class: MessageClass) -> u64 {
-        self.0.lock().unwrap().sent.get(&(NodeId(from), class)).copied().unwrap_or(0)
+        self.0.lock().sent.get(&(NodeId(from), class)).copied().unwrap_or(0)
     }
 
     pub fn connect(&self, id: NodeId, handle: RaftHandle<usize>) {
-        self.0.lock().unwrap().nodes.insert(id, handle);
+        self.0.lock().nodes.insert(id, handle);
     }
 
     pub fn disconnect(&self, id: NodeId) {
-        self.0.lock().unwrap().nodes.remove(&id);
+        self.0.lock().nodes.remove(&id);
     }
 
     pub fn port(&self, from: NodeId) -> Port {
@@ -175,11 +176,11 @@ pub struct Port {
 
 impl Transport for Port {
     fn send(&self, to: NodeId, class: MessageClass, message: Bytes) {
-        let watcher = self.net.0.lock().unwrap().watcher.clone();
+        let watcher = self.net.0.lock().watcher.clone();
         if watcher.is_some_and(|watcher| !watcher(self.from, &message)) {
             return;
         }
-        let mut wires = self.net.0.lock().unwrap();
+        let mut wires = self.net.0.lock();
         *wires.sent.entry((self.from, class)).or_default() += 1;
         if wires.cut.contains(&(self.from, to)) {
             return;

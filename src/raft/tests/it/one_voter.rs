@@ -2,7 +2,8 @@
 
 use crate::harness::{Cluster, Machine, identity, ids, until};
 use bytes::Bytes;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use thalweg_core::NodeId;
 use thalweg_raft::{
     MAX_COMMAND_BYTES, MemDisk, MemStore, NoTransport, RaftConfig, RaftError, RaftFailure, RaftNode, Role,
@@ -23,7 +24,7 @@ async fn it_leads_at_once_and_answers_after_applying() {
     let status = cluster.status(1);
     assert_eq!((status.role, status.serving, status.leader), (Role::Leader, true, Some(NodeId(1))));
     assert_eq!((status.commit, status.applied, status.voters), (second, second, ids(&[1])));
-    assert_eq!(cluster.nodes[&1].machine.0.lock().unwrap().roles, [Role::Leader]);
+    assert_eq!(cluster.nodes[&1].machine.0.lock().roles, [Role::Leader]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,7 +138,7 @@ async fn a_panic_in_the_state_machine_reaches_the_owner() {
             panic!("boom");
         }
         fn snapshot(&self) -> Bytes {
-            self.0.lock().unwrap().snapshot()
+            self.0.lock().snapshot()
         }
         fn restore(&mut self, _index: u64, _snapshot: &[u8]) -> Result<(), thalweg_raft::RestoreError> {
             Ok(())
@@ -176,7 +177,7 @@ async fn each_leadership_begins_with_the_machines_own_command() {
     let (disk, machine) = (MemDisk::new(), Machine::default());
     for round in 0..3 {
         let store = MemStore::open(&disk, identity(1)).unwrap();
-        *machine.0.lock().unwrap() = Default::default();
+        *machine.0.lock() = Default::default();
         let config = RaftConfig::new(NodeId(1), ids(&[1]));
         let (node, handle) = RaftNode::start(config, store, Opening(machine.clone()), NoTransport).unwrap();
         let running = tokio::spawn(node.run());

@@ -58,7 +58,7 @@ async fn a_follower_far_behind_gets_a_snapshot() {
     cluster.net.heal();
     cluster.converge(&ALL, last).await;
     assert!(cluster.net.sent(leader, MessageClass::Snapshot) >= 1);
-    assert!(cluster.nodes[&behind].machine.0.lock().unwrap().restores >= 2, "at the founding, and now");
+    assert!(cluster.nodes[&behind].machine.0.lock().restores >= 2, "at the founding, and now");
 }
 
 #[tokio::test(start_paused = true)]

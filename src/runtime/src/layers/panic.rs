@@ -53,7 +53,7 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let uri = request.uri().clone();
         // The service is used again after a panic. This is safe: each call has its own clone of the handler,
-        // and handlers protect their shared state against poisoning.
+        // and the locks of shared state stay usable.
         let started = catch_unwind(AssertUnwindSafe(|| self.inner.call(request)));
         Box::pin(async move {
             let ended = match started {

@@ -2,9 +2,10 @@
 
 use super::family::Family;
 use super::histogram::HistogramSnapshot;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The largest number of series in one reading. Further series are left out, and counted in
 /// `thalweg_metrics_dropped_series`.
@@ -111,7 +112,7 @@ impl Registry {
     /// one process.
     pub fn add(&self, service: &str, node: impl fmt::Display, source: Arc<dyn Source>) {
         let base = vec![("service", service.to_owned()), ("node", node.to_string())];
-        self.lock().push(Registered { base, source });
+        self.sources.lock().push(Registered { base, source });
     }
 
     /// Removes the sources of a service, before the service starts again in this process.
@@ -120,19 +121,19 @@ impl Registry {
         let is_of = |registered: &Registered| {
             registered.base.iter().map(|(_, value)| value.as_str()).eq([service, node.as_str()])
         };
-        self.lock().retain(|registered| !is_of(registered));
+        self.sources.lock().retain(|registered| !is_of(registered));
     }
 
     /// Adds a source of the whole process. Its values do not get the labels `service` and `node`.
     pub fn add_process(&self, source: Arc<dyn Source>) {
-        self.lock().push(Registered { base: Vec::new(), source });
+        self.sources.lock().push(Registered { base: Vec::new(), source });
     }
 
     /// Reads all sources.
     pub fn gather(&self) -> Gathered {
         let mut gathered = Gathered::new();
         let (mut left, mut dropped) = (MAX_SERIES, 0);
-        for registered in self.lock().iter() {
+        for registered in self.sources.lock().iter() {
             registered.source.collect(&mut Samples {
                 base: &registered.base,
                 gathered: &mut gathered,
@@ -145,11 +146,6 @@ impl Registry {
             gathered.insert(DROPPED.name, (&DROPPED, vec![point]));
         }
         gathered
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Registered>> {
-        // The lock can be used after a panic, because the list is consistent at every step.
-        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

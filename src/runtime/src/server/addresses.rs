@@ -4,10 +4,11 @@
 //! The table has an entry only for addresses with open connections, so it has at most
 //! [`max_connections`](super::ServerConfig::max_connections) entries.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use super::ServerConfig;
 use super::refusals::Limit;
@@ -76,7 +77,7 @@ impl Addresses {
         // A socket for IPv4 and IPv6 shows IPv4 addresses in another form.
         let address = address.to_canonical();
         let is_reached = |max: usize, count: usize| max > 0 && count >= max;
-        let mut all = self.lock();
+        let mut all = self.counts.lock();
         // Looks the address up first, because a refused connection must not add an entry.
         if let Some(counts) = all.get(&address) {
             if is_reached(self.max_connections, counts.connections) {
@@ -91,11 +92,6 @@ impl Addresses {
         counts.handshakes += 1;
         Ok(Admitted { counted: Some((Arc::clone(self), address)), in_handshake: AtomicBool::new(true) })
     }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<IpAddr, Counts>> {
-        // The lock can be used after a panic, because the counts are consistent at every step.
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Admitted {
@@ -108,7 +104,7 @@ impl Admitted {
     pub(super) fn end_handshake(&self) {
         if let Some((addresses, address)) = &self.counted
             && self.in_handshake.swap(false, Ordering::Relaxed)
-            && let Some(counts) = addresses.lock().get_mut(address)
+            && let Some(counts) = addresses.counts.lock().get_mut(address)
         {
             counts.handshakes -= 1;
         }
@@ -119,7 +115,7 @@ impl Drop for Admitted {
     fn drop(&mut self) {
         self.end_handshake();
         let Some((addresses, address)) = &self.counted else { return };
-        let mut all = addresses.lock();
+        let mut all = addresses.counts.lock();
         if let Some(counts) = all.get_mut(address) {
             counts.connections -= 1;
             if counts.connections == 0 {
@@ -179,18 +175,18 @@ mod tests {
             addresses.admit(ip("10.0.0.1")).unwrap_err();
         }
         admitted.end_handshake();
-        assert_eq!(addresses.lock().len(), 1);
+        assert_eq!(addresses.counts.lock().len(), 1);
         drop(admitted);
-        assert!(addresses.lock().is_empty());
+        assert!(addresses.counts.lock().is_empty());
     }
 
     #[test]
     fn nothing_is_counted_without_a_limit_or_an_address() {
         let unlimited = addresses(0, 0);
         let _open: Vec<_> = (0..100).map(|_| unlimited.admit(ip("10.0.0.1")).unwrap()).collect();
-        assert!(unlimited.lock().is_empty());
+        assert!(unlimited.counts.lock().is_empty());
         let limited = addresses(1, 1);
         let _open: Vec<_> = (0..100).map(|_| limited.admit(None).unwrap()).collect();
-        assert!(limited.lock().is_empty());
+        assert!(limited.counts.lock().is_empty());
     }
 }

@@ -1,6 +1,6 @@
 //! [`LogLimit`]: keeps peers from filling the log.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ impl LogLimit {
 
     /// Whether a line may be logged now. If so, it counts as logged.
     pub fn is_due(&self) -> bool {
-        let (mut last, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut last, now) = (self.0.lock(), Instant::now());
         let is_due = last.is_none_or(|last| now >= last + INTERVAL);
         if is_due {
             *last = Some(now);

@@ -1,8 +1,8 @@
 //! [`Refusals`]: counts what the limits for unknown callers refuse, and logs a part of it.
 
+use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -86,8 +86,7 @@ impl Refusals {
 
     /// Whether to log a refusal at `now`. If so, the next one is due only after [`MIN_LOG_INTERVAL`].
     fn is_log_due(&self, limit: Limit, now: Instant) -> bool {
-        // The lock can be used after a panic, because the times are consistent at every step.
-        let last = &mut self.logged.lock().unwrap_or_else(PoisonError::into_inner)[limit as usize];
+        let last = &mut self.logged.lock()[limit as usize];
         let is_due = last.is_none_or(|last| now.saturating_duration_since(last) >= MIN_LOG_INTERVAL);
         if is_due {
             *last = Some(now);

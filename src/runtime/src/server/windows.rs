@@ -5,7 +5,8 @@
 //! must be limited. So each new connection gets a share of the remaining budget. The first connections get
 //! the configured size. Later ones get less, but at least a size that still works well in a local network.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 use super::ServerConfig;
 
@@ -38,7 +39,7 @@ impl Windows {
 
     /// Grants windows to a new connection.
     pub(super) fn grant(self: &Arc<Self>, config: &ServerConfig) -> Granted {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.left.lock();
         let (least, most) = (MIN_CONNECTION_WINDOW.min(config.connection_window), config.connection_window);
         let share = u32::try_from(*left / PARTS).unwrap_or(u32::MAX);
         let connection = share.clamp(least, most);
@@ -56,7 +57,7 @@ impl Windows {
 
 impl Drop for Granted {
     fn drop(&mut self) {
-        *self.from.left.lock().unwrap_or_else(PoisonError::into_inner) += self.taken;
+        *self.from.left.lock() += self.taken;
     }
 }
 
@@ -79,7 +80,7 @@ mod tests {
             assert!(granted.stream < granted.connection && granted.stream >= MIN_STREAM_WINDOW);
         }
         drop((first, granted));
-        assert_eq!(*windows.left.lock().unwrap(), budget);
+        assert_eq!(*windows.left.lock(), budget);
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! The process's log: text or JSON on stderr. The level can be changed while the process runs.
 
+use parking_lot::Mutex;
 use std::fmt;
 use std::io::{self, IsTerminal};
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -90,7 +91,7 @@ impl LogHandle {
     pub fn set_filter(&self, filter: &str) -> Result<(), LogError> {
         let others: Vec<_> = filter.split(',').filter(|directive| !is_for_audit(directive)).collect();
         let parsed = parse_filter(&others.join(","), &self.audit)?;
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         self.reload.reload(parsed).map_err(|_| LogError::Gone)?;
         filter.clone_into(&mut current);
         drop(current);
@@ -100,7 +101,7 @@ impl LogHandle {
 
     /// The current filter, as it was given.
     pub fn filter(&self) -> String {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 }
 
@@ -142,18 +143,42 @@ fn is_for_audit(directive: &str) -> bool {
 /// Parses a filter, followed by the directives for the audit log.
 fn parse_filter(filter: &str, audit: &str) -> Result<EnvFilter, LogError> {
     // Later directives override earlier ones for the same target, so the caller's come last.
-    let engine = partition_engine(filter);
+    let broker = broker_crates(filter);
     EnvFilter::builder()
-        .parse(format!("{NOISY_LIBRARIES},{engine}{filter},{audit}"))
+        .parse(format!("{NOISY_LIBRARIES},{broker}{filter},{audit}"))
         .map_err(|error| LogError::Filter { filter: filter.to_owned(), reason: error.to_string() })
 }
 
-/// The partition engine is a part of the broker with a target of its own. A filter for the broker shows it
-/// too, unless the filter names it.
-fn partition_engine(filter: &str) -> String {
-    let of_broker = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("thalweg_broker"));
-    let of_broker = of_broker.filter(|rest| rest.is_empty() || rest.starts_with(['=', ':']));
-    of_broker.map(|rest| format!("thalweg_partition{rest},")).collect()
+/// The crates of the broker, each with the path below `thalweg_broker` that stands for it in a filter.
+const BROKER_CRATES: [(&str, &str); 10] = [
+    ("thalweg_partition", ""),
+    ("thalweg_cluster_logs", ""),
+    ("thalweg_coordination", "::coordinator"),
+    ("thalweg_delays", "::delay"),
+    ("thalweg_groups", "::group"),
+    ("thalweg_queues", "::queue"),
+    ("thalweg_registry", "::schemas"),
+    ("thalweg_search", "::search"),
+    ("thalweg_tiering", "::store"),
+    ("thalweg_transactions", "::transaction"),
+];
+
+/// Each crate of the broker has a target of its own. Returns the directives that extend a filter for
+/// `thalweg_broker` to them.
+fn broker_crates(filter: &str) -> String {
+    let mut directives = String::new();
+    for directive in filter.split(',') {
+        let Some(rest) = directive.trim().strip_prefix("thalweg_broker") else { continue };
+        for (target, path) in BROKER_CRATES {
+            let rest = if rest.starts_with("::") { rest.strip_prefix(path) } else { Some(rest) };
+            if let Some(rest) = rest
+                && (rest.is_empty() || rest.starts_with(['=', ':']))
+            {
+                directives.push_str(&format!("{target}{rest},"));
+            }
+        }
+    }
+    directives
 }
 
 /// Logs panics with their location. The standard hook would write plain text between JSON lines.
@@ -188,6 +213,24 @@ mod tests {
             shown.contains("thalweg_partition=warn") && !shown.contains("thalweg_partition=debug"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn a_filter_for_the_broker_or_one_of_its_parts_includes_the_crate_of_that_part() {
+        let shown = parse_filter("thalweg_broker=debug", "").unwrap().to_string();
+        assert!(
+            shown.contains("thalweg_cluster_logs=debug") && shown.contains("thalweg_queues=debug"),
+            "{shown}"
+        );
+        let shown = parse_filter("thalweg_broker::group::poll=trace,thalweg_broker::read=debug", "")
+            .unwrap()
+            .to_string();
+        assert!(
+            shown.contains("thalweg_groups::poll=trace")
+                && shown.contains("thalweg_cluster_logs::read=debug"),
+            "{shown}"
+        );
+        assert!(!shown.contains("thalweg_queues"), "{shown}");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! [`OtlpExporter`]: sends one signal to its collector.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
@@ -85,11 +86,6 @@ impl Collector {
     /// Whether this is the collector of `target`, with the same certificates.
     pub(super) fn is_of(&self, target: &Target) -> bool {
         (&self.endpoint, &self.tls) == (&target.endpoint, &target.tls)
-    }
-
-    fn outage_log(&self) -> std::sync::MutexGuard<'_, OutageLog> {
-        // The lock can be used after a panic, because the state is consistent at every step.
-        self.outage_log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -176,7 +172,7 @@ impl OtlpExporter {
         if rejected > 0 {
             tracing::debug!(signal = ?self.signal, rejected, reason, "the telemetry collector rejected a part");
         }
-        let report = self.collector.outage_log().succeeded(self.signal);
+        let report = self.collector.outage_log.lock().succeeded(self.signal);
         if report {
             let dropped = self.counts.all_dropped();
             tracing::info!(endpoint = %self.collector.endpoint, dropped, "telemetry is delivered again");
@@ -184,7 +180,7 @@ impl OtlpExporter {
     }
 
     fn failed(&self, status: &Status) {
-        let report = self.collector.outage_log().failed(self.signal, Instant::now());
+        let report = self.collector.outage_log.lock().failed(self.signal, Instant::now());
         if report {
             tracing::warn!(
                 endpoint = %self.collector.endpoint,

@@ -1,8 +1,9 @@
 //! [`Queue`]: collects items until they are exported together.
 
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -53,7 +54,7 @@ impl<T> Queue<T> {
 
     /// Adds `item` if there is room.
     pub(super) fn push(&self, item: T) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.closed {
             return;
         }
@@ -72,7 +73,7 @@ impl<T> Queue<T> {
 
     /// Takes the oldest items, at most one batch. `last` closes the queue.
     fn take(&self, last: bool) -> Vec<T> {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.closed = last;
         let count = waiting.items.len().min(self.batch);
         let taken = waiting.items.drain(..count).collect();
@@ -85,7 +86,7 @@ impl<T> Queue<T> {
     /// are dropped.
     pub(super) async fn next(&self, closing: &Shutdown) -> Option<Vec<T>> {
         loop {
-            if !closing.is_triggered() && self.lock().items.len() < self.batch {
+            if !closing.is_triggered() && self.waiting.lock().items.len() < self.batch {
                 tokio::select! {
                     () = sleep(self.delay) => {}
                     () = self.full.notified() => {}
@@ -101,11 +102,6 @@ impl<T> Queue<T> {
                 return None;
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting<T>> {
-        // The lock can be used after a panic, because the queue is consistent at every step.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

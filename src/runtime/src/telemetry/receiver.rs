@@ -1,8 +1,9 @@
 //! [`OtlpReceiver`]: an OTLP collector for tests. It keeps everything in memory as plain values.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::logs::v1 as logs_service;
@@ -172,12 +173,12 @@ impl OtlpReceiver {
 
     /// Refuses one of the next requests with `status`.
     pub fn refuse(&self, status: Status) {
-        self.store.refusals.lock().unwrap_or_else(PoisonError::into_inner).push_back(status);
+        self.store.refusals.lock().push_back(status);
     }
 
     /// Everything that was received so far.
     pub fn received(&self) -> Received {
-        self.store.lock().clone()
+        self.store.received.lock().clone()
     }
 
     /// Waits until `enough` returns true, and returns everything received. After `limit` it returns the
@@ -191,7 +192,7 @@ impl OtlpReceiver {
         let reached = async {
             loop {
                 changed.mark_unchanged();
-                if enough(&self.store.lock()) {
+                if enough(&self.store.received.lock()) {
                     return;
                 }
                 if changed.changed().await.is_err() {
@@ -228,21 +229,17 @@ impl Drop for OtlpReceiver {
 // === impl Store ===
 
 impl Store {
-    fn lock(&self) -> MutexGuard<'_, Received> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take<T, A: Default>(
         &self,
         request: Request<T>,
         into: impl FnOnce(&mut Received, T),
     ) -> Result<Response<A>, Status> {
-        let refusal = self.refusals.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let refusal = self.refusals.lock().pop_front();
         if let Some(status) = refusal {
             return Err(status);
         }
         let metadata = request.metadata().clone().into_headers();
-        let mut received = self.lock();
+        let mut received = self.received.lock();
         received.metadata = metadata
             .iter()
             .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())))

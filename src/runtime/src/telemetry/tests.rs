@@ -1,7 +1,8 @@
 //! Tests the export from spans, events and a registry to a collector.
 
+use parking_lot::Mutex;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use http::{Request, Response};
 use opentelemetry::trace::{Span, TraceContextExt, Tracer};
@@ -59,14 +60,14 @@ impl<S: tracing::Subscriber> Layer<S> for LogCapture {
         if event.metadata().target().starts_with("thalweg_runtime::telemetry") {
             let mut text = Text(String::new());
             event.record(&mut text);
-            self.0.lock().unwrap().push(text.0);
+            self.0.lock().push(text.0);
         }
     }
 }
 
 impl LogCapture {
     fn count(&self, start: &str) -> usize {
-        self.0.lock().unwrap().iter().filter(|line| line.starts_with(start)).count()
+        self.0.lock().iter().filter(|line| line.starts_with(start)).count()
     }
 }
 
@@ -108,7 +109,7 @@ async fn call(export: &Export, path: &str, traceparent: Option<&str>) -> bool {
         async move {
             // A handler may wait. It must have the same context afterwards.
             tokio::task::yield_now().await;
-            *seen.lock().unwrap() = Context::map_current(|now| now.span().span_context().is_sampled());
+            *seen.lock() = Context::map_current(|now| now.span().span_context().is_sampled());
             tracing::info!(topic = "events", count = 3_u64, "said");
             tracing::info!(target: "h2::client", "must not be exported");
             tracer.start("inner").end();
@@ -124,7 +125,7 @@ async fn call(export: &Export, path: &str, traceparent: Option<&str>) -> bool {
     }
     let request = request.body(Body::empty()).unwrap();
     TraceLayer::with_tracer(metrics, tracer).layer(handler).oneshot(request).await.unwrap();
-    *sampled.lock().unwrap()
+    *sampled.lock()
 }
 
 #[tokio::test]
@@ -415,7 +416,7 @@ async fn over_http_a_busy_collector_is_asked_again_and_refusals_are_counted() {
         Arc::new(Mutex::new(vec![(200, Vec::new()), (200, partly), (400, Vec::new()), (503, Vec::new())]));
     let (arrived, mut names) = tokio::sync::mpsc::unbounded_channel();
     let collect = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
-        let (arrived, (status, body)) = (arrived.clone(), answers.lock().unwrap().pop().unwrap());
+        let (arrived, (status, body)) = (arrived.clone(), answers.lock().pop().unwrap());
         async move {
             assert_eq!(request.uri(), "/v1/traces");
             assert_eq!(request.headers()["content-type"], "application/x-protobuf");

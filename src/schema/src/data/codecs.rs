@@ -5,13 +5,16 @@ use super::{Fault, Steps};
 use crate::compare::Budget;
 use crate::parsed::without_marks;
 use crate::{Registry, avro, json, protobuf};
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use thalweg_proto::internal::v1::StoredSchema;
 use thalweg_proto::{ApiError, v1};
 
-/// The most bytes of the prepared schemas' texts, with those that they use. Each counts for at least 8 KiB.
-const CACHE_BYTES: (usize, usize) = (16 << 20, 8 << 10);
+/// The most bytes of the prepared schemas' texts, with those that they use.
+const CACHE_BYTES: usize = 16 << 20;
+/// The minimum size with which a schema counts against the limit.
+const MIN_SCHEMA_BYTES: usize = 8 << 10;
 
 /// A schema that is prepared for data.
 pub(super) enum Codec {
@@ -46,30 +49,55 @@ impl Codec {
     }
 }
 
-/// Keeps prepared schemas for all requests. When it is full, it forgets all.
+/// Keeps prepared schemas for all requests. When it is full, it evicts the least recently used ones.
 #[derive(Default)]
 pub struct Codecs(Mutex<Cache>);
 
-#[derive(Default)]
 struct Cache {
-    by_id: HashMap<i32, (Arc<StoredSchema>, Arc<Codec>)>,
+    by_id: LruCache<i32, Entry>,
+    /// The sum of the entries' sizes.
     bytes: usize,
 }
 
-impl Codecs {
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        // The cache is valid after each step, so a poisoned lock can be used.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+struct Entry {
+    schema: Arc<StoredSchema>,
+    codec: Arc<Codec>,
+    bytes: usize,
+}
 
+impl Default for Cache {
+    fn default() -> Cache {
+        Cache { by_id: LruCache::unbounded(), bytes: 0 }
+    }
+}
+
+impl Cache {
+    /// Adds an entry, even if it alone exceeds the limit. Returns the entries that it replaced or evicted.
+    fn insert(&mut self, id: i32, entry: Entry) -> Vec<Entry> {
+        let mut removed = Vec::new();
+        self.bytes += entry.bytes;
+        if let Some(replaced) = self.by_id.put(id, entry) {
+            self.bytes -= replaced.bytes;
+            removed.push(replaced);
+        }
+        while self.bytes > CACHE_BYTES
+            && self.by_id.len() > 1
+            && let Some((_, oldest)) = self.by_id.pop_lru()
+        {
+            self.bytes -= oldest.bytes;
+            removed.push(oldest);
+        }
+        removed
+    }
+}
+
+impl Codecs {
     /// The codec of a schema, if it is prepared.
     pub(super) fn known(&self, id: i32, stored: &Arc<StoredSchema>) -> Option<Arc<Codec>> {
+        let mut cache = self.0.lock();
+        let entry = cache.by_id.get(&id)?;
         // An import can give the id of a removed schema to another one.
-        self.cache()
-            .by_id
-            .get(&id)
-            .filter(|(of, _)| Arc::ptr_eq(of, stored))
-            .map(|(_, codec)| Arc::clone(codec))
+        Arc::ptr_eq(&entry.schema, stored).then(|| Arc::clone(&entry.codec))
     }
 
     /// The codec of a schema. This can take seconds.
@@ -85,7 +113,7 @@ impl Codecs {
         }
         let schema = stored.schema.as_ref().ok_or_else(|| crate::invalid("the schema is empty"))?;
         let (used, bytes) = registry.used_by(schema)?;
-        let bytes = bytes.max(CACHE_BYTES.1);
+        let bytes = bytes.max(MIN_SCHEMA_BYTES);
         budget.spend(bytes / 2).map_err(|_| crate::invalid("the records name too many large schemas"))?;
         let (text, used) = without_marks(&schema.text, &used);
         let codec = Arc::new(match schema.format() {
@@ -96,12 +124,45 @@ impl Codecs {
             v1::SchemaFormat::Json => Codec::Json(json::Codec::of(text, &used)?),
         });
         let bytes = bytes + if let Codec::Json(codec) = &*codec { codec.weight() } else { 0 };
-        let mut cache = self.cache();
-        let forgotten = (cache.bytes + bytes > CACHE_BYTES.0).then(|| std::mem::take(&mut *cache));
-        cache.by_id.insert(id, (Arc::clone(stored), Arc::clone(&codec)));
-        cache.bytes += bytes;
+        let entry = Entry { schema: Arc::clone(stored), codec: Arc::clone(&codec), bytes };
+        let removed = self.0.lock().insert(id, entry);
         // Freeing them takes time, so it happens without the lock.
-        drop((cache, forgotten));
+        drop(removed);
         Ok(codec)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(bytes: usize) -> Entry {
+        let codec = Codec::Json(json::Codec::of("{}", &[]).unwrap());
+        Entry { schema: Arc::default(), codec: Arc::new(codec), bytes }
+    }
+
+    #[test]
+    fn a_full_cache_evicts_the_least_recently_used_schema() {
+        let codecs = Codecs::default();
+        let first = entry(CACHE_BYTES / 2);
+        let schema = Arc::clone(&first.schema);
+        codecs.0.lock().insert(1, first);
+        codecs.0.lock().insert(2, entry(CACHE_BYTES / 2));
+        assert!(codecs.known(1, &schema).is_some());
+
+        assert_eq!(codecs.0.lock().insert(3, entry(1)).len(), 1);
+        assert!(codecs.known(1, &schema).is_some());
+    }
+
+    #[test]
+    fn a_replaced_schema_frees_its_bytes_and_an_oversized_one_is_kept() {
+        let mut cache = Cache::default();
+        cache.insert(1, entry(100));
+        cache.insert(1, entry(30));
+        assert_eq!(cache.bytes, 30);
+
+        cache.insert(2, entry(CACHE_BYTES + 1));
+        assert_eq!(cache.bytes, CACHE_BYTES + 1);
+        assert!(cache.by_id.contains(&2));
     }
 }

@@ -5,8 +5,9 @@ use futures_util::stream::BoxStream;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::*;
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ pub struct FaultyStore {
 
 impl FaultyStore {
     pub fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().unwrap()
+        self.requests.lock()
     }
 
     async fn send<T>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {

@@ -113,8 +113,8 @@ impl Partition {
         self.extend(&Manifest::new(folder("a"), Offset(0)), ends).await
     }
 
-    pub fn tier(&self, memory_bytes: usize) -> Tier {
-        Tier::new(Arc::new(self.store.clone()), memory_bytes)
+    pub fn tier(&self, memory_bytes: usize) -> TierReader {
+        TierReader::new(Arc::new(self.store.clone()), memory_bytes)
     }
 
     /// The log's batches from an offset on.
@@ -144,7 +144,7 @@ impl Partition {
 
 /// Reads all batches of a manifest from an offset on.
 pub async fn read_all(
-    tier: &Tier,
+    tier: &TierReader,
     manifest: &Manifest,
     mut from: Offset,
     max_bytes: usize,

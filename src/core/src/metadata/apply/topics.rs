@@ -76,7 +76,7 @@ pub(super) fn delete(image: &mut MetadataImage, command: &DeleteTopic) -> Result
         let message = format!("topic \"{}\" is internal and cannot be deleted", topic.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "name", message));
     }
-    if topic.uses_store() && image.to_purge.len() < MAX_TOPICS_TO_PURGE {
+    if topic.uses_tier() && image.to_purge.len() < MAX_TOPICS_TO_PURGE {
         Arc::make_mut(&mut image.to_purge).insert(topic.id);
     }
     image.counts.remove(&topic.partitions);

@@ -4,7 +4,6 @@
 //! The damage applies to the present content, synced or not. It stays after a power failure.
 
 use super::SimStorage;
-use super::file::lock;
 use super::state::{Dir, Entries, File, Inode, InodeId, NameChange, ROOT, State};
 use std::collections::BTreeMap;
 use std::io;
@@ -62,7 +61,7 @@ impl SimStorage {
 
     /// Removes a file, or a directory with its content.
     pub fn lose(&self, path: &Path) -> io::Result<()> {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         let id = state.lookup(path)?;
         let (parent, name) = state.lookup_parent(path)?;
         state.change_names(NameChange { remove: Some((parent, name, id)), add: None });
@@ -72,7 +71,7 @@ impl SimStorage {
 
     /// The present content of the disk, as a running process sees it.
     pub fn copy(&self) -> DiskCopy {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         let mut copy = DiskCopy::default();
         let mut todo = vec![(PathBuf::from("/"), ROOT)];
         while let Some((path, id)) = todo.pop() {
@@ -91,7 +90,7 @@ impl SimStorage {
     /// Replaces the content of the disk by the copy. The files get the present time. Existing handles and
     /// locks no longer work.
     pub fn restore(&self, copy: &DiskCopy) {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         state.pending_names.clear();
         state.locks.clear();
         state.generation += 1;
@@ -118,7 +117,7 @@ impl SimStorage {
 
     /// Changes the content of a file, both written and stable.
     fn damage(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>) -> io::Result<()>) -> io::Result<()> {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         damage(&mut state, path, change)
     }
 }

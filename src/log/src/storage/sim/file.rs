@@ -3,18 +3,14 @@
 use super::fault::{Failure, OpKind, PowerCut};
 use super::state::{FileChange, InodeId, State, put};
 use crate::storage::{DIRECT_ALIGN, DirLock, LogFile, Mapping};
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::Timestamp;
 
 pub(super) type Shared = Arc<Mutex<State>>;
-
-/// Ignores poison: a test that panicked while it held the lock has already failed.
-pub(super) fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 pub(super) struct SimFile {
     pub shared: Shared,
@@ -34,7 +30,7 @@ impl fmt::Debug for SimFile {
 
 impl Drop for SimFile {
     fn drop(&mut self) {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         if state.generation == self.generation
             && let Ok(file) = state.file_mut(self.inode)
         {
@@ -46,7 +42,7 @@ impl Drop for SimFile {
 impl SimFile {
     /// Locks the disk, if this handle still works.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         state.plan.alive()?;
         if state.generation != self.generation {
             return Err(io::Error::other(PowerCut));
@@ -209,7 +205,7 @@ impl fmt::Debug for SimLock {
 
 impl Drop for SimLock {
     fn drop(&mut self) {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         if state.generation == self.generation {
             state.locks.remove(&self.inode);
         }

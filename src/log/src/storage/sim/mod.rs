@@ -19,12 +19,13 @@ pub use damage::DiskCopy;
 pub use fault::{FaultError, OpKind, PowerCut, is_power_cut};
 
 use super::{DirEntry, DirLock, LogFile, OpenMode, Storage, SyncBatch};
-use file::{Shared, SimFile, SimLock, lock};
+use file::{Shared, SimFile, SimLock};
+use parking_lot::{Mutex, MutexGuard};
 use state::{Dir, File, FileChange, Inode, InodeId, NameChange, ROOT, State};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use thalweg_core::Timestamp;
 
 /// The result of [`Storage::available_bytes`] without a capacity limit: 1 TiB.
@@ -52,12 +53,12 @@ impl SimStorage {
     /// about the rest. Existing handles and locks no longer work. Planned faults stay, but a planned power
     /// failure is cancelled.
     pub fn power_cut(&self) {
-        lock(&self.shared).power_cut(false);
+        self.shared.lock().power_cut(false);
     }
 
     /// Like [`SimStorage::power_cut`], but no unsynced data survives.
     pub fn power_cut_strict(&self) {
-        lock(&self.shared).power_cut(true);
+        self.shared.lock().power_cut(true);
     }
 
     /// Restarts the machine after a planned power failure ([`SimStorage::cut_after_ops`]). Same as
@@ -69,18 +70,18 @@ impl SimStorage {
     /// The number of calls so far that changed something: created, wrote, cut, reserved, synced, renamed or
     /// removed.
     pub fn op_count(&self) -> u64 {
-        lock(&self.shared).plan.changes()
+        self.shared.lock().plan.changes()
     }
 
     /// Plans a power failure after `n` more changing calls. All later calls fail with [`PowerCut`] until
     /// [`SimStorage::restart`] or [`SimStorage::power_cut`].
     pub fn cut_after_ops(&self, n: u64) {
-        lock(&self.shared).plan.cut_after(n);
+        self.shared.lock().plan.cut_after(n);
     }
 
     /// Whether a planned power failure has happened and the machine was not restarted yet.
     pub fn is_off(&self) -> bool {
-        lock(&self.shared).plan.is_off()
+        self.shared.lock().plan.is_off()
     }
 
     /// Makes the `n`-th of the next calls of these kinds fail once, counted from 1. A failed write may have
@@ -91,7 +92,7 @@ impl SimStorage {
 
     /// Like [`SimStorage::fail_nth`], but counts only calls with a path that contains `path_part`.
     pub fn fail_nth_on(&self, path_part: &str, ops: &[OpKind], n: u64, error: FaultError) {
-        lock(&self.shared).plan.add(ops, path_part, n, error);
+        self.shared.lock().plan.add(ops, path_part, n, error);
     }
 
     /// Makes the next `sync_data` fail with `EIO`.
@@ -101,28 +102,28 @@ impl SimStorage {
 
     /// Cancels all planned faults.
     pub fn clear_faults(&self) {
-        lock(&self.shared).plan.clear();
+        self.shared.lock().plan.clear();
     }
 
     /// Limits the disk space for written and reserved bytes together. Writes above the limit are incomplete
     /// and fail with `StorageFull`. `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        lock(&self.shared).capacity = bytes;
+        self.shared.lock().capacity = bytes;
     }
 
     /// Sets the clock for the modification times of files. Before the first call files have no modification
     /// time.
     pub fn set_time(&self, now: Timestamp) {
-        lock(&self.shared).time = Some(now);
+        self.shared.lock().time = Some(now);
     }
 
     /// Used bytes, including reserved ones.
     pub fn used_bytes(&self) -> u64 {
-        lock(&self.shared).used()
+        self.shared.lock().used()
     }
 
     fn begin(&self, op: OpKind, path: &Path, changes: bool) -> io::Result<MutexGuard<'_, State>> {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.lock();
         state.plan.before(op, path, changes)?;
         Ok(state)
     }
@@ -144,14 +145,14 @@ fn create_file(state: &mut State, path: &Path) -> io::Result<InodeId> {
 
 impl Storage for SimStorage {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        lock(&self.shared).plan.alive()?;
+        self.shared.lock().plan.alive()?;
         let mut path = PathBuf::new();
         let mut parent = ROOT;
         for name in state::names(dir)? {
             path.push(&name);
-            let existing = lock(&self.shared).dir(parent)?.written.get(&name).copied();
+            let existing = self.shared.lock().dir(parent)?.written.get(&name).copied();
             parent = match existing {
-                Some(id) if lock(&self.shared).is_dir(id) => id,
+                Some(id) if self.shared.lock().is_dir(id) => id,
                 Some(_) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => {
                     let mut state = self.begin(OpKind::CreateDir, &path, true)?;
@@ -202,7 +203,7 @@ impl Storage for SimStorage {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn LogFile>> {
         let found = {
-            let state = lock(&self.shared);
+            let state = self.shared.lock();
             state.plan.alive()?;
             state.lookup(path).is_ok()
         };
@@ -302,14 +303,14 @@ impl Storage for SimStorage {
     }
 
     fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let state = lock(&self.shared);
+        let state = self.shared.lock();
         state.plan.alive()?;
         state.lookup(dir)?;
         Ok(state.available().unwrap_or(UNLIMITED_BYTES))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
-        let found = lock(&self.shared).lookup(path).is_ok();
+        let found = self.shared.lock().lookup(path).is_ok();
         let mut state = self.begin(OpKind::Lock, path, !found)?;
         let id = match state.lookup(path) {
             Ok(id) => id,

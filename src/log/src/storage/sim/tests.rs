@@ -216,7 +216,7 @@ fn unreachable_files_are_forgotten() {
         stable_file(&sim, "/d/a", &[1; 10]);
         sim.remove_file(Path::new("/d/a")).unwrap();
     }
-    assert!(lock(&sim.shared).inodes.len() < 2000);
+    assert!(sim.shared.lock().inodes.len() < 2000);
 }
 
 #[test]

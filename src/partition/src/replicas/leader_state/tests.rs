@@ -38,7 +38,7 @@ impl Setup {
         }
     }
 
-    fn terms(&self) -> LeaderMetadata<'_> {
+    fn leader_metadata(&self) -> LeaderMetadata<'_> {
         LeaderMetadata {
             leader_epoch: LeaderEpoch(3),
             partition_epoch: PartitionEpoch(self.partition_epoch),
@@ -51,7 +51,7 @@ impl Setup {
     }
 
     fn lead(&self, start: i64, now: Instant) -> LeaderState {
-        LeaderState::new(ME, &self.terms(), Offset(start), now)
+        LeaderState::new(ME, &self.leader_metadata(), Offset(start), now)
     }
 }
 
@@ -88,7 +88,7 @@ fn nothing_is_committed_while_the_isr_is_too_small() {
     assert_eq!(state.high_watermark(Offset(0), at(10, 10)), Offset(0));
     setup.isr = ids(&[1, 2]);
     setup.partition_epoch += 1;
-    state.update(&setup.terms(), now);
+    state.update(&setup.leader_metadata(), now);
     state.follow(who(2), at(10, 10), Offset(10), now).unwrap();
     assert_eq!(state.high_watermark(Offset(0), at(10, 10)), Offset(10));
     // If `min.insync.replicas` is above the number of replicas, all replicas are enough.
@@ -220,7 +220,7 @@ fn catalogue_09_the_leader_never_assumes_that_a_change_succeeds() {
     state.answered(PartitionEpoch(5), Outcome::Wait, late);
     assert_eq!(state.high_watermark(Offset(10), at(12, 12)), Offset(10));
     (setup.isr, setup.partition_epoch) = (ids(&[1]), 6);
-    state.update(&setup.terms(), late);
+    state.update(&setup.leader_metadata(), late);
     assert_eq!(state.high_watermark(Offset(10), at(12, 12)), Offset(12));
 }
 
@@ -262,7 +262,7 @@ fn replicas_can_be_added_and_removed() {
         state.follow(who(id), at(5, 5), Offset(10), now).unwrap();
     }
     (setup.replicas, setup.isr, setup.partition_epoch) = (ids(&[1, 2, 4]), ids(&[1, 2]), 6);
-    state.update(&setup.terms(), now);
+    state.update(&setup.leader_metadata(), now);
     assert_eq!(state.progress(BrokerId(3)), None);
     assert_eq!(state.progress(BrokerId(2)), Some(at(5, 5)));
     state.follow(who(4), at(5, 5), Offset(10), now).unwrap();
@@ -417,7 +417,7 @@ impl World {
             }
             Event::Learn => {
                 self.learnt = (self.setup.isr.clone(), self.setup.partition_epoch);
-                self.state.update(&self.setup.terms(), self.now);
+                self.state.update(&self.setup.leader_metadata(), self.now);
             }
             Event::Pass(ms) => self.now += Duration::from_millis(ms),
             Event::Release => {
@@ -469,7 +469,7 @@ fn a_follower_that_takes_no_records_leaves_the_isr_at_once_and_comes_back_when_i
     assert_eq!(state.active_followers(), ids(&[3]));
     assert_eq!(propose(&mut state, 10, 10, now), Some(vec![1, 3]));
     let setup = Setup { partition_epoch: 6, ..Setup::new(&[1, 3]) };
-    state.update(&setup.terms(), now);
+    state.update(&setup.leader_metadata(), now);
     // It stays out, although it has all committed records.
     assert!(!state.may_join(BrokerId(2), Offset(10), now));
     assert_eq!(propose(&mut state, 10, 10, now), None);

@@ -2,7 +2,8 @@
 //! `--replication-throttled-rate`.
 
 use crate::replicas::CatchUpCounts;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -44,7 +45,7 @@ impl Throttle {
     /// Takes up to `wanted` bytes. Returns 0 until there is enough for a whole piece.
     pub fn take(&self, wanted: u64, now: Instant) -> u64 {
         let Some(bucket) = &self.bucket else { return wanted };
-        let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bucket = bucket.lock();
         bucket.fill(now);
         let there = u64::try_from(bucket.bytes).unwrap_or(0);
         if there < wanted.min(PIECE_BYTES) {
@@ -61,7 +62,7 @@ impl Throttle {
     /// to the main stream. The catch-up streams wait for them.
     pub fn charge(&self, bytes: u64, now: Instant) {
         if let Some(bucket) = &self.bucket {
-            let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut bucket = bucket.lock();
             bucket.fill(now);
             bucket.spend(bytes);
             self.counts.add_given(bytes);
@@ -71,7 +72,7 @@ impl Throttle {
     /// When [`take`](Throttle::take) will return some credit.
     pub fn ready_at(&self, wanted: u64, now: Instant) -> Instant {
         let Some(bucket) = &self.bucket else { return now };
-        let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bucket = bucket.lock();
         bucket.fill(now);
         // This cannot overflow, because at most one piece is missing.
         let lacking = wanted.min(PIECE_BYTES).cast_signed().saturating_sub(bucket.bytes);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::metadata::tier::TierState;
-use thalweg_core::planted::{Bug, planted};
+use thalweg_core::planted::safeguards_disabled;
 use thalweg_core::replication::ReplicaProgress;
 use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_log::producer_state::DeletedDelivery;
@@ -118,8 +118,8 @@ pub fn follow(engine: &Engine, who: BrokerRef, wanted: &internal::FollowPartitio
     let committed = Offset(wanted.high_watermark.unwrap_or(0));
     let follower = FollowersLog { committed, end: (LeaderEpoch(wanted.last_epoch), Offset(wanted.offset)) };
     let may_lack = partition.may_lack(&follower);
-    // This check would hide the effect of these two planted bugs.
-    if may_lack && !planted(Bug::InSyncWithoutEnd) && !planted(Bug::IsrWithoutEpochs) {
+    // This check would hide the effect of some planted bugs.
+    if may_lack && !safeguards_disabled() {
         let is_incomplete = engine.replicas.resign_if_incomplete(&partition, &follower);
         let is_incomplete = is_incomplete.unwrap_or_else(|error| {
             tracing::error!(partition = %partition.topic_partition(), %error, "the log lacks records of a follower");
@@ -187,7 +187,7 @@ fn divergence(partition: &Partition, wanted: &internal::FollowPartition) -> Opti
     let last_epoch = LeaderEpoch(wanted.last_epoch);
     // Read the end before the epochs, because both only grow.
     let end = log.log_end_offset();
-    if let Some(reason) = start_in_store(partition, offset, last_epoch) {
+    if let Some(reason) = start_in_tier(partition, offset, last_epoch) {
         return Some(reason);
     }
     if offset < log.log_start_offset() || (last_epoch < LeaderEpoch(0) && offset > end) {
@@ -212,7 +212,7 @@ fn divergence(partition: &Partition, wanted: &internal::FollowPartition) -> Opti
 }
 
 /// The answer to a follower that must begin its log at the end of the object store. `None` if it need not.
-fn start_in_store(partition: &Partition, offset: Offset, last_epoch: LeaderEpoch) -> Option<Reason> {
+fn start_in_tier(partition: &Partition, offset: Offset, last_epoch: LeaderEpoch) -> Option<Reason> {
     let local_start = partition.log().log_start_offset();
     let tier = partition.tier_state().filter(TierState::may_have_records)?;
     if tier.is_outdated || tier.end < local_start {
@@ -236,7 +236,7 @@ fn start_in_store(partition: &Partition, offset: Offset, last_epoch: LeaderEpoch
 
 /// The answer to a follower whose next offset is not in the leader's log.
 pub fn out_of_range(partition: &Partition, requested: Offset) -> Reason {
-    if let Some(reason) = start_in_store(partition, requested, LeaderEpoch::NONE) {
+    if let Some(reason) = start_in_tier(partition, requested, LeaderEpoch::NONE) {
         return reason;
     }
     Reason::OutOfRange(thalweg_proto::internal::OffsetRange {

@@ -14,11 +14,12 @@ use crate::errors;
 use crate::replicas::{Partition, Registration, Waiter};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
+use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
@@ -84,7 +85,7 @@ impl FollowerStream {
 
     /// Sends a command to the feed.
     pub fn command(&self, command: FeedCommand) {
-        self.commands.lock().unwrap_or_else(PoisonError::into_inner).push(command);
+        self.commands.lock().push(command);
         self.waiter.wake();
     }
 
@@ -113,7 +114,7 @@ impl FollowerStream {
     }
 
     fn take_commands(&self) -> Vec<FeedCommand> {
-        std::mem::take(&mut *self.commands.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.commands.lock())
     }
 }
 

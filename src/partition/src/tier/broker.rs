@@ -1,11 +1,12 @@
-//! [`RemoteStore`]: the object store of one broker.
+//! [`BrokerTier`]: the tiering state of one broker.
 
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::ClusterId;
-use thalweg_tier::{ObjectStore, Tier};
+use thalweg_tier::{ObjectStore, TierReader};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -16,52 +17,52 @@ const OTHER_WORK: usize = 16;
 /// The long interval, in intervals.
 const LONG: u32 = 6;
 
-/// The store, and what all partitions of a broker share of it.
-pub struct RemoteStore {
+/// The object store, with the cache, limits and counters that all partitions of a broker share.
+pub struct BrokerTier {
     objects: Arc<dyn ObjectStore>,
     owner: ClusterId,
-    reads: Tier,
+    reads: TierReader,
     interval: Duration,
     uploads: Semaphore,
     other_work: Semaphore,
     /// Until when objects may be deleted.
     deletes_until: Mutex<Option<Instant>>,
-    counts: StoreCounts,
+    counts: TierCounts,
 }
 
-/// The counters of a broker's store.
+/// The tiering counters of a broker.
 #[derive(Debug, Default)]
-pub struct StoreCounts {
+pub struct TierCounts {
     /// The bytes of uploaded batches.
     pub uploaded_bytes: AtomicU64,
     /// The reads, uploads and other steps that have failed.
     pub failures: AtomicU64,
 }
 
-impl StoreCounts {
+impl TierCounts {
     /// Counts a failure.
     pub fn failed(&self) {
         self.failures.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-impl RemoteStore {
+impl BrokerTier {
     /// The store of a cluster. Readers get `memory_bytes`. Each partition looks for work once in an `interval`.
     pub fn new(
         objects: Arc<dyn ObjectStore>,
         owner: ClusterId,
         memory_bytes: usize,
         interval: Duration,
-    ) -> Arc<RemoteStore> {
-        Arc::new(RemoteStore {
-            reads: Tier::new(Arc::clone(&objects), memory_bytes),
+    ) -> Arc<BrokerTier> {
+        Arc::new(BrokerTier {
+            reads: TierReader::new(Arc::clone(&objects), memory_bytes),
             objects,
             owner,
             interval,
             uploads: Semaphore::new(UPLOADS),
             other_work: Semaphore::new(OTHER_WORK),
             deletes_until: Mutex::default(),
-            counts: StoreCounts::default(),
+            counts: TierCounts::default(),
         })
     }
 
@@ -76,12 +77,12 @@ impl RemoteStore {
     }
 
     /// The reads of records, with their cache.
-    pub fn reads(&self) -> &Tier {
+    pub fn reads(&self) -> &TierReader {
         &self.reads
     }
 
     /// The counters.
-    pub fn counts(&self) -> &StoreCounts {
+    pub fn counts(&self) -> &TierCounts {
         &self.counts
     }
 
@@ -99,15 +100,12 @@ impl RemoteStore {
     /// Says whether a check that began `at` has found this history of the cluster to be the only user of its folder.
     pub fn set_only_user(&self, is_only_user: bool, at: Instant) {
         let until = is_only_user.then(|| at + self.long_interval() * 2);
-        *self.deletes_until.lock().unwrap_or_else(PoisonError::into_inner) = until;
+        *self.deletes_until.lock() = until;
     }
 
     /// Whether objects may be deleted now.
     pub fn may_delete(&self) -> bool {
-        self.deletes_until
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_some_and(|until| Instant::now() < until)
+        self.deletes_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
     /// Waits until a partition may upload. Keep the result until it is done.
@@ -121,9 +119,9 @@ impl RemoteStore {
     }
 }
 
-impl fmt::Debug for RemoteStore {
+impl fmt::Debug for BrokerTier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The client of a store may print its credentials.
-        f.debug_struct("RemoteStore").field("owner", &self.owner).finish_non_exhaustive()
+        f.debug_struct("BrokerTier").field("owner", &self.owner).finish_non_exhaustive()
     }
 }

@@ -6,14 +6,13 @@ use super::{Log, aborts::Aborted};
 use crate::error::ReadError;
 use crate::leader_epoch::LeaderEpochs;
 use crate::{LogRead, ReadBound};
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use thalweg_core::batch::{BatchHeader, BatchIter};
 use thalweg_core::{Moment, Offset, Timestamp};
 
 /// The state of the copies in the store.
 #[derive(Debug, Default)]
-pub(super) struct Uploads {
+pub(super) struct TierProgress {
     /// Whether the store has older records. Retention must then leave no gap behind them.
     has_older_records: AtomicBool,
     /// The records below this offset are safe in the store.
@@ -31,29 +30,27 @@ pub struct NextUpload {
 
 impl Log {
     /// Says whether the object store has records of the partition, or may have some.
-    pub fn set_has_remote_records(&self, has_some: bool) {
-        self.uploads.has_older_records.store(has_some, Ordering::Release);
+    pub fn set_has_tiered_records(&self, has_some: bool) {
+        self.tier.has_older_records.store(has_some, Ordering::Release);
     }
 
     /// Lets retention delete the segments below `end`, because the object store has their records.
     pub fn set_uploaded_end(&self, end: Offset) {
-        self.uploads.end.store(end.get(), Ordering::Release);
+        self.tier.end.store(end.get(), Ordering::Release);
     }
 
     /// Retention deletes no record from this offset on.
     pub(super) fn kept_from(&self) -> Offset {
-        match self.config().local_retention.is_some()
-            || self.uploads.has_older_records.load(Ordering::Acquire)
-        {
-            true => Offset(self.uploads.end.load(Ordering::Acquire)).max(self.log_start_offset()),
+        match self.config().local_retention.is_some() || self.tier.has_older_records.load(Ordering::Acquire) {
+            true => Offset(self.tier.end.load(Ordering::Acquire)).max(self.log_start_offset()),
             false => Offset(i64::MAX),
         }
     }
 
     /// The offset below which all segments exceed the limits of the whole partition, uploaded or not.
     pub fn expired_end(&self, now: Moment) -> Result<Offset, ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        let _appender = self.appender();
+        let _maintenance = self.maintenance.lock();
+        let _appender = self.appender.lock();
         let count = self.beyond_retention(self.config().total_retention(), Offset(i64::MAX), now)?;
         Ok(self.segments().get(count).map_or(self.log_end_offset(), |segment| segment.base()))
     }
@@ -80,12 +77,12 @@ impl Log {
 
     /// The leader epochs of the records on this disk.
     pub fn epochs(&self) -> LeaderEpochs {
-        self.appender().epochs.epochs().clone()
+        self.appender.lock().epochs.epochs().clone()
     }
 
     /// The state of the producers at the start of a segment, as the bytes of a snapshot. Blocks for file I/O.
     pub fn producers_at(&self, base: Offset) -> Result<Vec<u8>, ReadError> {
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _maintenance = self.maintenance.lock();
         let segments = self.segments();
         let at = segments.binary_search_by_key(&base, |segment| segment.base()).map_err(|_| {
             let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());

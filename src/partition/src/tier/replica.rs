@@ -1,10 +1,11 @@
 //! A replica's view of the records of its partition in the object store.
 
-use super::RemoteStore;
+use super::BrokerTier;
 use crate::replicas::Partition;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use parking_lot::Mutex;
+use std::sync::{Arc, OnceLock};
 use thalweg_core::metadata::tier::{ManifestId, TierState};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::Log;
@@ -13,10 +14,10 @@ use thalweg_tier::{Folder, Manifest, SegmentId, TierError};
 /// The most damaged segments that a partition remembers. It finds the others again later.
 const MAX_DAMAGED: usize = 1_000;
 
-/// The store and the loaded manifest of one replica.
+/// The tiering state of one replica: its loaded manifest and its damaged segments.
 #[derive(Debug, Default)]
-pub(crate) struct Remote {
-    store: OnceLock<Arc<RemoteStore>>,
+pub(crate) struct ReplicaTier {
+    broker: OnceLock<Arc<BrokerTier>>,
     /// Boxed, because most partitions have no records in the store.
     known: Mutex<Option<Box<Known>>>,
 }
@@ -41,26 +42,26 @@ pub struct UploadLag {
     pub millis: u64,
 }
 
-impl Remote {
-    pub fn set_store(&self, store: &Arc<RemoteStore>) {
-        self.store.get_or_init(|| Arc::clone(store));
+impl ReplicaTier {
+    pub fn set_broker(&self, tier: &Arc<BrokerTier>) {
+        self.broker.get_or_init(|| Arc::clone(tier));
     }
 
-    /// The broker's store.
-    pub fn store(&self) -> Result<&Arc<RemoteStore>, TierError> {
-        self.store.get().ok_or_else(|| {
+    /// The state that all replicas of this broker share.
+    pub fn broker(&self) -> Result<&Arc<BrokerTier>, TierError> {
+        self.broker.get().ok_or_else(|| {
             TierError::Unavailable("this broker was started without --object-store".to_owned())
         })
     }
 
     /// The manifest that was loaded last.
     pub fn loaded(&self) -> Option<Arc<Manifest>> {
-        self.known().as_ref()?.manifest.clone()
+        self.known.lock().as_ref()?.manifest.clone()
     }
 
     /// Keeps a committed manifest, unless a later one is here.
     pub(super) fn keep(&self, manifest: Arc<Manifest>) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let known = known.get_or_insert_default();
         if known.manifest.as_ref().is_none_or(|before| before.id() < manifest.id()) {
             known
@@ -71,7 +72,7 @@ impl Remote {
     }
 
     pub fn note_damage(&self, id: SegmentId) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let damaged = &mut known.get_or_insert_default().damaged;
         if damaged.len() < MAX_DAMAGED && !damaged.contains(&id) {
             damaged.push(id);
@@ -80,17 +81,12 @@ impl Remote {
 
     /// The segments whose objects were found to be damaged or missing.
     pub(super) fn damaged(&self) -> Vec<SegmentId> {
-        self.known().as_ref().map(|known| known.damaged.clone()).unwrap_or_default()
+        self.known.lock().as_ref().map(|known| known.damaged.clone()).unwrap_or_default()
     }
 
     /// Forgets the damage of a segment that can be read again.
     pub(super) fn forget_damage(&self, id: &SegmentId) {
-        self.known().iter_mut().for_each(|known| known.damaged.retain(|other| other != id));
-    }
-
-    fn known(&self) -> MutexGuard<'_, Option<Box<Known>>> {
-        // Each field is valid by itself.
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().iter_mut().for_each(|known| known.damaged.retain(|other| other != id));
     }
 }
 
@@ -117,15 +113,14 @@ impl Partition {
     }
 
     /// Whether the partition uploads its records, or has some in the object store.
-    pub fn uses_store(&self) -> bool {
+    pub fn uses_tier(&self) -> bool {
         let role = self.role();
-        role.settings.remote_storage.is_enabled()
-            || role.tier.as_ref().is_some_and(|tier| tier.may_have_records())
+        role.settings.tier_mode.is_enabled() || role.tier.as_ref().is_some_and(|tier| tier.may_have_records())
     }
 
     /// How far the uploads are behind. `None` without `remote.storage.enable`.
     pub fn upload_lag(&self, now: Timestamp) -> Option<UploadLag> {
-        self.role().settings.remote_storage.is_enabled().then_some(())?;
+        self.role().settings.tier_mode.is_enabled().then_some(())?;
         let log = self.log();
         let from = self.tier_state().map_or(Offset::ZERO, |tier| tier.end).max(log.log_start_offset());
         let millis = log
@@ -137,7 +132,7 @@ impl Partition {
     /// Like [`Log::epoch_end_offset`], also for the records in the store if their manifest is loaded.
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let log = self.log();
-        let Some(older) = self.remote().loaded().filter(|older| older.end() >= log.log_start_offset()) else {
+        let Some(older) = self.tier().loaded().filter(|older| older.end() >= log.log_start_offset()) else {
             return log.epoch_end_offset(epoch);
         };
         let (end, local, mut all) = (log.log_end_offset(), log.epochs(), older.epochs().clone());
@@ -147,43 +142,43 @@ impl Partition {
 
     /// Like [`Log::epoch_of_record`], also for the records in the store if their manifest is loaded.
     pub fn epoch_of_record(&self, offset: Offset) -> Option<LeaderEpoch> {
-        let in_store =
-            || self.remote().loaded().filter(|older| offset < older.end())?.epochs().epoch_at(offset);
-        self.log().epoch_of_record(offset).or_else(in_store)
+        let in_tier = || self.tier().loaded().filter(|older| offset < older.end())?.epochs().epoch_at(offset);
+        self.log().epoch_of_record(offset).or_else(in_tier)
     }
 
     /// The partition's folder in the store.
-    pub(super) fn folder(&self, store: &RemoteStore) -> Folder {
-        Folder::new(store.owner(), self.topic_id(), self.topic_partition().partition)
+    pub(super) fn folder(&self, tier: &BrokerTier) -> Folder {
+        Folder::new(tier.owner(), self.topic_id(), self.topic_partition().partition)
             .expect("a cluster's id is short, and not empty")
     }
 
     /// The committed manifest, or a later one. If the future is dropped, the download goes on for the next call.
     pub(crate) async fn manifest(self: &Arc<Self>) -> Result<Arc<Manifest>, TierError> {
-        let (store, state) = (self.remote().store()?, self.tier_state().unwrap_or(TierState::EMPTY));
+        let (tier, state) = (self.tier().broker()?, self.tier_state().unwrap_or(TierState::EMPTY));
         let Some(id) = state.manifest else {
-            return Ok(Arc::new(Manifest::new(self.folder(store), state.start)));
+            return Ok(Arc::new(Manifest::new(self.folder(tier), state.start)));
         };
         let loading = {
-            let mut known = self.remote().known();
+            let mut known = self.tier().known.lock();
             let known = known.get_or_insert_default();
             match (&known.manifest, &known.loading) {
                 (Some(manifest), _) if manifest.id() >= Some(id) => return Ok(Arc::clone(manifest)),
                 (_, Some((of, loading))) if *of == id => loading.clone(),
-                _ => known.loading.insert((id, self.begin_loading(Arc::clone(store), id))).1.clone(),
+                _ => known.loading.insert((id, self.begin_loading(Arc::clone(tier), id))).1.clone(),
             }
         };
         loading.await
     }
 
-    fn begin_loading(self: &Arc<Self>, store: Arc<RemoteStore>, id: ManifestId) -> Loading {
+    fn begin_loading(self: &Arc<Self>, tier: Arc<BrokerTier>, id: ManifestId) -> Loading {
         let partition = Arc::clone(self);
         let task = tokio::spawn(async move {
-            let loaded = Manifest::load(store.objects(), partition.folder(&store), id).await.map(Arc::new);
-            loaded.iter().for_each(|manifest| partition.remote().keep(Arc::clone(manifest)));
+            let loaded = Manifest::load(tier.objects(), partition.folder(&tier), id).await.map(Arc::new);
+            loaded.iter().for_each(|manifest| partition.tier().keep(Arc::clone(manifest)));
             partition
-                .remote()
-                .known()
+                .tier()
+                .known
+                .lock()
                 .iter_mut()
                 .for_each(|known| _ = known.loading.take_if(|(of, _)| *of == id));
             loaded
@@ -195,7 +190,7 @@ impl Partition {
 }
 
 /// Whether a log continues the records in the store: it reaches their end, and has the same last record.
-pub(crate) fn continues_store(log: &Log, tier: &TierState) -> bool {
+pub(crate) fn continues_tier(log: &Log, tier: &TierState) -> bool {
     let is_comparable = tier.has_records() && tier.last_epoch > LeaderEpoch::NONE;
     let own = is_comparable.then(|| log.epoch_of_record(Offset(tier.end.get() - 1))).flatten();
     log.log_end_offset() >= tier.end && own.is_none_or(|own| own == tier.last_epoch)

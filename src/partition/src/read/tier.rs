@@ -65,21 +65,22 @@ pub(crate) async fn read_once(
     partition: &Arc<Partition>,
     wanted: thalweg_tier::Read,
 ) -> Result<TierRead, ApiError> {
-    let (from, remote) = (wanted.from, partition.remote());
+    let from = wanted.from;
+    let replica = partition.tier();
     let state = uploaded(partition, from.advance(1))?;
     let read = async {
-        let store = remote.store()?;
+        let tier = replica.broker()?;
         // An older manifest saves a request, unless its objects are gone.
         if let Some(older) =
-            remote.loaded().filter(|older| older.id() != state.manifest && from < older.end())
-            && let Ok(read) = store.reads().read(&older, wanted).await
+            replica.loaded().filter(|older| older.id() != state.manifest && from < older.end())
+            && let Ok(read) = tier.reads().read(&older, wanted).await
         {
             return Ok(read);
         }
         let manifest = partition.manifest().await?;
-        store.reads().read(&manifest, wanted).await.inspect_err(|error| {
+        tier.reads().read(&manifest, wanted).await.inspect_err(|error| {
             let segment = manifest.segments_from(from).first().filter(|_| error.is_loss());
-            segment.inspect(|segment| remote.note_damage(segment.id.clone()));
+            segment.inspect(|segment| replica.note_damage(segment.id.clone()));
         })
     };
     within_time_limit(partition, read).await.map_err(|error| {
@@ -108,7 +109,7 @@ pub(super) async fn within_time_limit<T>(
     let late = |_| Err(TierError::Unavailable(format!("no answer within {TIME_LIMIT:?}")));
     tokio::time::timeout(TIME_LIMIT, work).await.unwrap_or_else(late).map_err(|error| {
         let at = partition.topic_partition();
-        partition.remote().store().iter().for_each(|store| store.counts().failed());
+        partition.tier().broker().iter().for_each(|tier| tier.counts().failed());
         tracing::debug!(partition = %at, %error, "old records cannot be read");
         // The store's text is about the broker's setup, which not every reader may know.
         match error {
