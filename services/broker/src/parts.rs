@@ -24,7 +24,7 @@ use thalweg_partition::Engine;
 use thalweg_partition::connections::Connections;
 use thalweg_partition::repair::ScanCounts;
 use thalweg_partition::replicas::{HandOverRequests, IsrChecks, ReplicaManager};
-use thalweg_partition::tier::{RemoteStore, TierContext};
+use thalweg_partition::tier::{BrokerTier, TierContext};
 use thalweg_partition::upkeep::CleanerCounts;
 use thalweg_runtime::{Dialer, Supervisor};
 
@@ -66,7 +66,7 @@ impl Parts {
     /// What the uploads to the object store need. The store gets the schemas before the records that name them.
     pub fn uploads(&self) -> Arc<TierContext> {
         let schemas = Arc::clone(&self.writes.schemas);
-        let save = move |store: Arc<RemoteStore>| {
+        let save = move |store: Arc<BrokerTier>| {
             let schemas = Arc::clone(&schemas);
             async move { schemas.save(&store).await }.boxed()
         };

@@ -29,7 +29,7 @@ use thalweg_partition::repair;
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::replication::follower::{FollowerConfig, FollowerContext, follow_leaders};
 use thalweg_partition::storage::Storage;
-use thalweg_partition::tier::{self, RemoteStore};
+use thalweg_partition::tier::{self, BrokerTier};
 use thalweg_partition::upkeep::{self, Cleaner, OwnRegistration, full_disks};
 use thalweg_partition::{CommitMode, LogManager, LogManagerConfig};
 use thalweg_runtime::{Dialer, GrpcServer, Shutdown, Supervisor, blocking};
@@ -81,7 +81,7 @@ async fn start_with(
     }
 
     let StoreConfig { cache_bytes, interval, .. } = config.store;
-    let store = objects.map(|objects| RemoteStore::new(objects, cluster_id.clone(), cache_bytes, interval));
+    let store = objects.map(|objects| BrokerTier::new(objects, cluster_id.clone(), cache_bytes, interval));
     if let Some(store) = &store {
         tokio::select! {
             checked = store::check_at_start(store, config.node_id, &image) => checked.map_err(StartError::ObjectStore)?,
@@ -131,7 +131,7 @@ struct Opened {
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
     known: PreviousMetadata,
-    store: Option<Arc<RemoteStore>>,
+    store: Option<Arc<BrokerTier>>,
 }
 
 async fn join_cluster(
@@ -162,7 +162,7 @@ async fn join_cluster(
         let checked = Arc::clone(&logs);
         let _ = blocking::run(move || checked.check_registration(before)).await;
     }
-    let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)).with_store(store));
+    let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)).with_tier(store));
     let kafka =
         if kafka.is_empty() || has_level_for_kafka(&metadata.snapshot()) { kafka } else { Vec::new() };
     let kafka_listen = kafka.first().map(|port| port.address);
@@ -343,7 +343,7 @@ fn spawn_tasks(
     }
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
-    if parts.engine.replicas.store().is_some() {
+    if parts.engine.replicas.tier().is_some() {
         supervisor.spawn_critical("uploads", tier::run(parts.uploads()));
     }
     supervisor

@@ -20,7 +20,7 @@ use thalweg_core::delay::stored::Change;
 use thalweg_core::delay::{DUE_HEADER, Delivery, ID_HEADER, Place, Shard, Target};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
-use thalweg_partition::append::{Terms, append_valid};
+use thalweg_partition::append::{AppendOptions, append_valid};
 use thalweg_partition::errors;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{AppendDueRequest, AppendDueResponse};
@@ -417,7 +417,7 @@ pub async fn append_due(
             role.settings.compression.map_or(Ok(batch.clone()), |codec| batch.recompressed(codec, &limits))
         });
         let batch = batch.map_err(|error| errors::of_batch(&error, "batch"))?;
-        append_valid(&partition, &role, &batch, Terms::OWN, engine.clock.moment())?
+        append_valid(&partition, &role, &batch, AppendOptions::OWN, engine.clock.moment())?
     };
     acknowledged(engine, &write, until).await.map(|()| AppendDueResponse {})
 }

@@ -11,7 +11,7 @@ use thalweg_core::batch::{
 use thalweg_core::delay::stored::{self, Change, Changes, Message};
 use thalweg_core::delay::{Place, Shard, Target, TimeRange};
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use thalweg_partition::append::{Terms, Write, append_valid};
+use thalweg_partition::append::{AppendOptions, Write, append_valid};
 use thalweg_partition::read::{self, Batches, Read, ReadBound, ReadLimits};
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::{Engine, errors};
@@ -111,7 +111,7 @@ impl LedShard {
     }
 
     /// Appends a batch. Hold the [`state`](Self::state) meanwhile.
-    pub fn append(&self, batch: Bytes, terms: Terms<'_>) -> Result<Write, ApiError> {
+    pub fn append(&self, batch: Bytes, terms: AppendOptions<'_>) -> Result<Write, ApiError> {
         let (role, limits) = (self.role()?, Limits { max_batch_bytes: usize::MAX, ..Limits::default() });
         let batch = ValidBatch::check(batch, &limits)
             .map_err(|error| errors::internal("a shard has built a wrong batch", error))?;
@@ -127,7 +127,7 @@ impl LedShard {
     pub fn change<'a>(&self, all: impl IntoIterator<Item = (Target, Change<'a>)>) -> Result<Write, ApiError> {
         let mut changes = Changes::new(self.engine.clock.now(), 0);
         all.into_iter().for_each(|(target, change)| changes.add(target, &change, &[]));
-        self.append(changes.finish(ProducerStamp::NONE), Terms::OWN)
+        self.append(changes.finish(ProducerStamp::NONE), AppendOptions::OWN)
     }
 
     /// Waits until all present records of the shard are committed.

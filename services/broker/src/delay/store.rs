@@ -20,7 +20,7 @@ use thalweg_core::delay::{
 };
 use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_core::{ErrorCode, Offset, PartitionId, Timestamp};
-use thalweg_partition::append::{Acks, SequenceRules, SharedEpochRules, Terms};
+use thalweg_partition::append::{Acks, AppendOptions, SequenceRules, SharedEpochRules};
 use thalweg_partition::errors;
 use thalweg_partition::transaction::must_confirm;
 use thalweg_proto::internal::v1::{StoreDelayedRequest, StoreDelayedResponse};
@@ -294,7 +294,10 @@ impl<'a> Incoming<'a> {
             // The key of each record has its offset. If a marker takes the first one, the batch is built again.
             let (mut rest, end) = (left.clone(), self.shard.partition.log().log_end_offset());
             let batch = self.next_batch(&mut rest, end)?;
-            match self.shard.append(batch, Terms { rules: self.rules, end: Some(end), ..Terms::OWN }) {
+            match self
+                .shard
+                .append(batch, AppendOptions { rules: self.rules, end: Some(end), ..AppendOptions::OWN })
+            {
                 Ok(_) => (left, is_partial) = (rest, true),
                 Err(error) if error.code == ErrorCode::OffsetConflict => {}
                 Err(error) if is_partial => {

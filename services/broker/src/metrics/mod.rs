@@ -274,7 +274,7 @@ impl Topic {
         if log.config().cleanup_compact {
             self.compacted.get_or_insert_default().add(partition);
         }
-        if partition.uses_store() && partition.leading().is_some() {
+        if partition.uses_tier() && partition.leading().is_some() {
             self.in_store.get_or_insert_default().add(partition, now);
         }
         if let Some(open) = OpenTransactions::of(partition, now) {
@@ -359,7 +359,7 @@ impl Source for BrokerSource {
         }
         samples.count(&UNSYNCED, &[], parts.engine.replicas.logs().unsynced().bytes());
         transactions::report_markers(&parts.transactions, samples);
-        parts.engine.replicas.store().iter().for_each(|store| store::report(store, samples));
+        parts.engine.replicas.tier().iter().for_each(|store| store::report(store, samples));
         delays::report(&parts.writes.delays, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());

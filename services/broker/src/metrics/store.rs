@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use thalweg_core::Timestamp;
 use thalweg_partition::replicas::Partition;
-use thalweg_partition::tier::RemoteStore;
+use thalweg_partition::tier::BrokerTier;
 use thalweg_runtime::observe::{Family, Samples};
 
 pub(super) static BYTES: Family = Family::gauge(
@@ -61,7 +61,7 @@ impl InStore {
 }
 
 /// Reports the counters of the store.
-pub(super) fn report(store: &RemoteStore, samples: &mut Samples<'_>) {
+pub(super) fn report(store: &BrokerTier, samples: &mut Samples<'_>) {
     samples.count(&UPLOADED, &[], store.counts().uploaded_bytes.load(Ordering::Relaxed));
     samples.count(&FAILURES, &[], store.counts().failures.load(Ordering::Relaxed));
     samples.count(&CACHE, &[], store.reads().memory_bytes() as u64);

@@ -11,7 +11,7 @@ use thalweg_core::batch::{BatchError, HEADER_LEN, Records};
 use thalweg_core::delay::Delay;
 use thalweg_core::{ErrorCode, Offset, PartitionId};
 use thalweg_partition::append::{
-    BatchToAppend, SequenceRules, Terms, Write, admit, append_valid, check_batch,
+    AppendOptions, BatchToAppend, SequenceRules, Write, admit, append_valid, check_batch,
 };
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
@@ -148,7 +148,7 @@ pub(super) async fn append_with_headers(
         partition,
         &*role()?,
         &batch,
-        Terms { acks, rules, ..Terms::OWN },
+        AppendOptions { acks, rules, ..AppendOptions::OWN },
         engine.clock.moment(),
     );
     appended.map_err(|error| match error.code {

@@ -226,7 +226,7 @@ async fn delete(local: &Local, wanted: &v1::DeleteRecordsPartition, force: bool)
     // Before the disk loses the records, so that no gap is left behind those in the store. And after that, because the
     // first upload may have begun meanwhile.
     let raise_start = || async {
-        match partition.uses_store() {
+        match partition.uses_tier() {
             true => tier::raise_start(&local.tier, &partition, before).await,
             false => Ok(()),
         }

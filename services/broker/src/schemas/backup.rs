@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
-use thalweg_partition::tier::RemoteStore;
+use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition};
 use thalweg_schema::Registry;
@@ -48,7 +48,7 @@ impl Saving {
 impl Schemas {
     /// Makes sure that the store has all schemas that were registered before this call. If that has failed for some
     /// minutes, only logs the error, so that uploads go on before the disks are full.
-    pub async fn save(&self, store: &RemoteStore) -> Result<(), ApiError> {
+    pub async fn save(&self, store: &BrokerTier) -> Result<(), ApiError> {
         let Err(error) = self.save_changes(store).await else {
             self.saving.last().1 = None;
             return Ok(());
@@ -63,7 +63,7 @@ impl Schemas {
         Ok(())
     }
 
-    async fn save_changes(&self, store: &RemoteStore) -> Result<(), ApiError> {
+    async fn save_changes(&self, store: &BrokerTier) -> Result<(), ApiError> {
         let Some(registry) = self.replica.topic_id() else { return Ok(()) };
         let current = async || self.replica.current(&Caller::of_broker(Instant::now() + CALL_TIME)).await;
         let wanted = current().await?.position;
@@ -92,12 +92,7 @@ impl Schemas {
     /// Adds the schemas that a cluster has saved to this registry. Returns how many were new.
     ///
     /// Errors: `POLICY_VIOLATION` if an id or a version means another schema here.
-    pub async fn restore(
-        &self,
-        caller: &Caller,
-        store: &RemoteStore,
-        owner: &str,
-    ) -> Result<usize, ApiError> {
+    pub async fn restore(&self, caller: &Caller, store: &BrokerTier, owner: &str) -> Result<usize, ApiError> {
         let Some(copy) = self.load(store, owner).await?.map(Arc::new) else { return Ok(0) };
         let mut before = None;
         'plan: while Instant::now() < caller.until() {
@@ -125,7 +120,7 @@ impl Schemas {
     }
 
     /// The newest copy of a cluster's registry, with what its older ones add.
-    async fn load(&self, store: &RemoteStore, owner: &str) -> Result<Option<Registry>, ApiError> {
+    async fn load(&self, store: &BrokerTier, owner: &str) -> Result<Option<Registry>, ApiError> {
         let (mut all, mut counts) = (None::<Registry>, HashMap::<_, usize>::new());
         for saved in SavedCopy::list(store.objects(), owner).await.map_err(of_store)?.into_iter().rev() {
             let count = *counts.entry(saved.registry).and_modify(|count| *count += 1).or_insert(1);

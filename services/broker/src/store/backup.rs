@@ -12,7 +12,7 @@ use std::time::Duration;
 use thalweg_core::TopicId;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_partition::tier::RemoteStore;
+use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::{ApiError, v1};
 use thalweg_tier::TierError;
 use thalweg_tier::topics::{SavedOffset, SavedTopic};
@@ -35,11 +35,11 @@ impl Backups {
     pub async fn save(
         &mut self,
         groups: &Groups,
-        store: &RemoteStore,
+        store: &BrokerTier,
         image: &MetadataImage,
         may_replace: bool,
     ) -> Result<(), TierError> {
-        let topics = Vec::from_iter(image.topics().filter(|topic| topic.uses_store()).map(Arc::clone));
+        let topics = Vec::from_iter(image.topics().filter(|topic| topic.uses_tier()).map(Arc::clone));
         self.saved.retain(|id, _| image.topic_by_id(*id).is_some());
         if topics.iter().all(|topic| !may_replace && self.saved.contains_key(&topic.id)) {
             return Ok(());
@@ -123,7 +123,7 @@ async fn offsets(groups: &Groups, image: &MetadataImage) -> Result<Offsets, ApiE
     all.extend(
         image
             .topics()
-            .filter(|topic| topic.uses_store())
+            .filter(|topic| topic.uses_tier())
             .map(|topic| (topic.name.to_string(), BTreeMap::new())),
     );
     let mut fetched = stream::iter(listed).map(fetch).buffer_unordered(AT_ONCE);

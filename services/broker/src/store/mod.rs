@@ -13,7 +13,7 @@ pub use watch::{check_at_start, claim_store, watch};
 use crate::local::Local;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
-use thalweg_partition::tier::RemoteStore;
+use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_tier::TierError;
 
@@ -21,11 +21,11 @@ use thalweg_tier::TierError;
 const AT_ONCE: usize = 16;
 
 /// The broker's store.
-fn store_of(local: &Local) -> Result<&Arc<RemoteStore>, ApiError> {
+fn store_of(local: &Local) -> Result<&Arc<BrokerTier>, ApiError> {
     let message = || {
         format!("broker {} has no object store; start all brokers with --object-store", local.config.node_id)
     };
-    local.engine.replicas.store().ok_or_else(|| ApiError::new(ErrorCode::Unsupported, message()))
+    local.engine.replicas.tier().ok_or_else(|| ApiError::new(ErrorCode::Unsupported, message()))
 }
 
 /// The error for an administrator.

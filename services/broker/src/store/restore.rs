@@ -12,7 +12,7 @@ use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
 use thalweg_core::metadata::{Command, dry_run};
 use thalweg_core::{ErrorCode, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName};
-use thalweg_partition::tier::RemoteStore;
+use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::{ApiError, v1};
 use thalweg_tier::topics::{self, SavedOffset, SavedTopic};
 use thalweg_tier::{Folder, Listing, Manifest, ObjectStore, TierError, histories};
@@ -205,7 +205,7 @@ fn check_retention(settings: &Overrides, age_ms: i64) -> Result<(), ApiError> {
 }
 
 /// The newest manifest of a folder, and the first offsets of its segments that lack an object.
-async fn find(store: &RemoteStore, folder: Folder) -> Result<(Manifest, Vec<i64>), TierError> {
+async fn find(store: &BrokerTier, folder: Folder) -> Result<(Manifest, Vec<i64>), TierError> {
     let listing = Listing::of(store.objects(), folder).await?;
     let manifest = listing.newest(store.objects(), store.reads()).await?;
     let missing = listing
@@ -218,7 +218,7 @@ async fn find(store: &RemoteStore, folder: Folder) -> Result<(Manifest, Vec<i64>
 
 /// Writes the first manifest of a partition of the new topic, with the segments of `old`.
 async fn adopt(
-    store: &RemoteStore,
+    store: &BrokerTier,
     old: Manifest,
     topic: TopicId,
     index: PartitionId,

@@ -13,7 +13,7 @@ use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::tier::TierChange;
 use thalweg_core::{BrokerId, ErrorCode, TopicId};
 use thalweg_partition::problems::ProblemKind;
-use thalweg_partition::tier::RemoteStore;
+use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::{ApiError, v1};
 use thalweg_tier::histories::{self, Users};
 use thalweg_tier::{TierError, topics};
@@ -31,16 +31,16 @@ const RUNBOOK: &str = "see docs/runbooks/object-store.md";
 
 /// Whether any topic uses the store, or has objects there.
 fn is_in_use(image: &MetadataImage) -> bool {
-    !image.topics_to_purge().is_empty() || image.topics().any(|topic| topic.uses_store())
+    !image.topics_to_purge().is_empty() || image.topics().any(|topic| topic.uses_tier())
 }
 
-async fn check(store: &RemoteStore, me: BrokerId) -> Result<(), TierError> {
+async fn check(store: &BrokerTier, me: BrokerId) -> Result<(), TierError> {
     thalweg_tier::check(store.objects(), store.owner(), &format!("broker-{me}")).await
 }
 
 /// Finds a wrong bucket, region, key or right, before any topic uses the store. Later, a broker must start and serve its
 /// own records whatever the store says, and [`watch`] reports the problem.
-pub async fn check_at_start(store: &RemoteStore, me: BrokerId, image: &MetadataImage) -> Result<(), String> {
+pub async fn check_at_start(store: &BrokerTier, me: BrokerId, image: &MetadataImage) -> Result<(), String> {
     if is_in_use(image) {
         return Ok(());
     }
@@ -101,7 +101,7 @@ struct State {
 
 impl State {
     /// Returns `false` if the controllers do not confirm the metadata.
-    async fn round(&mut self, groups: &Groups, store: &RemoteStore) -> Result<bool, TierError> {
+    async fn round(&mut self, groups: &Groups, store: &BrokerTier) -> Result<bool, TierError> {
         let local = &*groups.forwarder.local;
         let (engine, begun) = (&local.engine, Instant::now());
         if !self.is_checked {
@@ -142,7 +142,7 @@ impl State {
     async fn purge(
         &mut self,
         local: &Local,
-        store: &RemoteStore,
+        store: &BrokerTier,
         image: &MetadataImage,
     ) -> Result<(), TierError> {
         let (before, begun) =
@@ -167,7 +167,7 @@ impl State {
         Ok(())
     }
 
-    fn failed(&mut self, local: &Local, store: &RemoteStore, error: &TierError, begun: Instant) {
+    fn failed(&mut self, local: &Local, store: &BrokerTier, error: &TierError, begun: Instant) {
         store.counts().failed();
         self.is_checked = false;
         let is_lasting = self.failing_since.get_or_insert(begun).elapsed() >= store.interval();
