@@ -10,7 +10,7 @@ use bytes::Buf;
 use std::marker::PhantomData;
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec as TonicCodec, DecodeBuf, Decoder as TonicDecoder};
-use tonic_prost::{ProstDecoder, ProstEncoder};
+use tonic_prost::ProstEncoder;
 
 /// The initial size of an encode buffer, in bytes. Small, because every stream has one.
 const BUFFER_SIZE: usize = 8 * 1024;
@@ -27,7 +27,7 @@ impl<T, U> Default for Codec<T, U> {
     }
 }
 
-fn settings() -> BufferSettings {
+pub(crate) fn settings() -> BufferSettings {
     BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD)
 }
 
@@ -46,13 +46,13 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Decoder(ProstDecoder::new(settings()))
+        Decoder(PhantomData)
     }
 }
 
 /// Decodes messages of type `U`, after a check of the number of repeated elements.
 #[derive(Debug)]
-pub struct Decoder<U>(ProstDecoder<U>);
+pub struct Decoder<U>(PhantomData<U>);
 
 impl<U> TonicDecoder for Decoder<U>
 where
@@ -62,15 +62,20 @@ where
     type Error = Status;
 
     fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        // The transport collects a message in one buffer before it is decoded.
-        debug_assert_eq!(bytes.chunk().len(), bytes.remaining());
-        scan::check::<U>(bytes.chunk())?;
-        self.0.decode(bytes)
+        decode(bytes).map(Some)
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        self.0.buffer_settings()
+        settings()
     }
+}
+
+/// Decodes one message. A malformed message has the status `INTERNAL`, as gRPC specifies.
+pub(crate) fn decode<U: prost::Message + Default + 'static>(bytes: &mut DecodeBuf<'_>) -> Result<U, Status> {
+    // The transport collects a message in one buffer before it is decoded.
+    debug_assert_eq!(bytes.chunk().len(), bytes.remaining());
+    scan::check::<U>(bytes.chunk())?;
+    U::decode(bytes).map_err(|error| Status::internal(error.to_string()))
 }
 
 #[cfg(test)]

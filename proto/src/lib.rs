@@ -13,6 +13,7 @@ mod reply;
 pub mod scan;
 pub mod schema_calls;
 mod secrets;
+mod unary;
 
 pub use error::{ApiError, Detail, grpc_code};
 

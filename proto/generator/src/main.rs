@@ -5,6 +5,7 @@
 
 mod reference;
 mod tables;
+mod unary;
 
 use std::error::Error;
 use std::fs;
@@ -79,6 +80,14 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;
+    for file in &compiler.file_descriptor_set().file {
+        for service in &file.service {
+            let path = out.join(format!("{}.rs", file.package()));
+            let mut code = fs::read_to_string(&path)?;
+            unary::rewrite(&mut code, file.package(), service)?;
+            fs::write(path, code)?;
+        }
+    }
     Ok(())
 }
 

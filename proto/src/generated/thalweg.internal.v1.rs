@@ -990,27 +990,12 @@ pub mod controller_service_client {
             tonic::Response<super::RegisterBrokerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/RegisterBroker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "RegisterBroker",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/RegisterBroker";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "RegisterBroker");
+            let codec = crate::unary::Codec::decoding::<super::RegisterBrokerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Carries the heartbeats of a broker to the leading controller. If the broker's process ends, the stream
         /// breaks, which is faster than any timeout.
@@ -1055,27 +1040,12 @@ pub mod controller_service_client {
             tonic::Response<super::AlterPartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/AlterPartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "AlterPartitions",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/AlterPartitions";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "AlterPartitions");
+            let codec = crate::unary::Codec::decoding::<super::AlterPartitionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Moves the leadership of partitions that their leader cannot serve to other replicas, if possible.
         /// Errors: STALE_BROKER_EPOCH, INCOMPATIBLE_FEATURE_LEVEL.
@@ -1086,27 +1056,12 @@ pub mod controller_service_client {
             tonic::Response<super::HandOverPartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/HandOverPartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "HandOverPartitions",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/HandOverPartitions";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "HandOverPartitions");
+            let codec = crate::unary::Codec::decoding::<super::HandOverPartitionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes what the metadata knows about the records in the object store.
         /// Errors: STALE_BROKER_EPOCH, FENCED_LEADER_EPOCH, INCOMPATIBLE_FEATURE_LEVEL.
@@ -1117,27 +1072,12 @@ pub mod controller_service_client {
             tonic::Response<super::ChangeTierResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/ChangeTier",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "ChangeTier",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/ChangeTier";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "ChangeTier");
+            let codec = crate::unary::Codec::decoding::<super::ChangeTierResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// A single heartbeat: keeps a registration alive, or requests a shutdown. Any controller forwards it to the
         /// leader.
@@ -1148,27 +1088,12 @@ pub mod controller_service_client {
             tonic::Response<super::BrokerHeartbeatResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/BrokerHeartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "BrokerHeartbeat",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/BrokerHeartbeat";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "BrokerHeartbeat");
+            let codec = crate::unary::Codec::decoding::<super::BrokerHeartbeatResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Reserves a block of producer ids for a broker.
         pub async fn allocate_producer_ids(
@@ -1178,27 +1103,12 @@ pub mod controller_service_client {
             tonic::Response<super::AllocateProducerIdsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/AllocateProducerIds",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "AllocateProducerIds",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/AllocateProducerIds";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "AllocateProducerIds");
+            let codec = crate::unary::Codec::decoding::<super::AllocateProducerIdsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Creates the internal topic __transaction_state. Answers when the topic exists, also if it existed before.
         /// Errors: COORDINATOR_NOT_AVAILABLE (no coordinator or too few brokers run), INCOMPATIBLE_FEATURE_LEVEL,
@@ -1210,27 +1120,12 @@ pub mod controller_service_client {
             tonic::Response<super::CreateTransactionsTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/CreateTransactionsTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "CreateTransactionsTopic",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/CreateTransactionsTopic";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "CreateTransactionsTopic");
+            let codec = crate::unary::Codec::decoding::<super::CreateTransactionsTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// The same for __schemas. It is not created while brokers that are down may have an earlier one.
         pub async fn create_schemas_topic(
@@ -1240,27 +1135,12 @@ pub mod controller_service_client {
             tonic::Response<super::CreateSchemasTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/CreateSchemasTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "CreateSchemasTopic",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/CreateSchemasTopic";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "CreateSchemasTopic");
+            let codec = crate::unary::Codec::decoding::<super::CreateSchemasTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// The same for __delayed, which needs no coordinator.
         pub async fn create_delayed_topic(
@@ -1270,27 +1150,12 @@ pub mod controller_service_client {
             tonic::Response<super::CreateDelayedTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/CreateDelayedTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "CreateDelayedTopic",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/CreateDelayedTopic";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "CreateDelayedTopic");
+            let codec = crate::unary::Codec::decoding::<super::CreateDelayedTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Registers a coordinator process and gives it shards. A new process with the same id replaces the previous
         /// one.
@@ -1302,27 +1167,12 @@ pub mod controller_service_client {
             tonic::Response<super::RegisterCoordinatorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/RegisterCoordinator",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "RegisterCoordinator",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/RegisterCoordinator";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "RegisterCoordinator");
+            let codec = crate::unary::Codec::decoding::<super::RegisterCoordinatorResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Carries the heartbeats of a coordinator to the leading controller, as BrokerSession does for brokers.
         /// Errors: CONTROLLER_NOT_AVAILABLE, STALE_COORDINATOR_EPOCH.
@@ -1367,27 +1217,12 @@ pub mod controller_service_client {
             tonic::Response<super::RenewShardLeaseResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/RenewShardLease",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "RenewShardLease",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/RenewShardLease";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "RenewShardLease");
+            let codec = crate::unary::Codec::decoding::<super::RenewShardLeaseResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Reports data on a broker that the metadata does not describe: replicas of partitions without an ISR, and
         /// data that was set aside. Repeated every second while there is such data.
@@ -1399,27 +1234,12 @@ pub mod controller_service_client {
             tonic::Response<super::ReportDataResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/ReportData",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "ReportData",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/ReportData";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "ReportData");
+            let codec = crate::unary::Codec::decoding::<super::ReportDataResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes access rules, roles and tokens: all of them, or none.
         /// Errors: INVALID_REQUEST, INCOMPATIBLE_FEATURE_LEVEL.
@@ -1430,27 +1250,12 @@ pub mod controller_service_client {
             tonic::Response<super::ChangeAccessResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/ChangeAccess",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "ChangeAccess",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/ChangeAccess";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "ChangeAccess");
+            let codec = crate::unary::Codec::decoding::<super::ChangeAccessResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Sends the metadata as a snapshot, then every change. Ends with UNAVAILABLE if this controller cannot
         /// serve the metadata.
@@ -1491,27 +1296,12 @@ pub mod controller_service_client {
             tonic::Response<super::DescribeQuorumResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ControllerService/DescribeQuorum",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ControllerService",
-                        "DescribeQuorum",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ControllerService/DescribeQuorum";
+            let method = GrpcMethod::new("thalweg.internal.v1.ControllerService", "DescribeQuorum");
+            let codec = crate::unary::Codec::decoding::<super::DescribeQuorumResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -1779,52 +1569,19 @@ pub mod controller_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.ControllerService/RegisterBroker" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterBrokerSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::RegisterBrokerRequest>
-                    for RegisterBrokerSvc<T> {
-                        type Response = super::RegisterBrokerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterBrokerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::register_broker(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterBrokerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::register_broker(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/BrokerSession" => {
                     #[allow(non_camel_case_types)]
@@ -1876,437 +1633,67 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/AlterPartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterPartitionsSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::AlterPartitionsRequest>
-                    for AlterPartitionsSvc<T> {
-                        type Response = super::AlterPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterPartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::alter_partitions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterPartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::alter_partitions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/HandOverPartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct HandOverPartitionsSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::HandOverPartitionsRequest>
-                    for HandOverPartitionsSvc<T> {
-                        type Response = super::HandOverPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HandOverPartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::hand_over_partitions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HandOverPartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::hand_over_partitions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/ChangeTier" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeTierSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::ChangeTierRequest>
-                    for ChangeTierSvc<T> {
-                        type Response = super::ChangeTierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeTierRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::change_tier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeTierSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::change_tier(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/BrokerHeartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct BrokerHeartbeatSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::BrokerHeartbeatRequest>
-                    for BrokerHeartbeatSvc<T> {
-                        type Response = super::BrokerHeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BrokerHeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::broker_heartbeat(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BrokerHeartbeatSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::broker_heartbeat(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/AllocateProducerIds" => {
-                    #[allow(non_camel_case_types)]
-                    struct AllocateProducerIdsSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::AllocateProducerIdsRequest>
-                    for AllocateProducerIdsSvc<T> {
-                        type Response = super::AllocateProducerIdsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AllocateProducerIdsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::allocate_producer_ids(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AllocateProducerIdsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::allocate_producer_ids(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/CreateTransactionsTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTransactionsTopicSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::CreateTransactionsTopicRequest>
-                    for CreateTransactionsTopicSvc<T> {
-                        type Response = super::CreateTransactionsTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::CreateTransactionsTopicRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::create_transactions_topic(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTransactionsTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_transactions_topic(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/CreateSchemasTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSchemasTopicSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::CreateSchemasTopicRequest>
-                    for CreateSchemasTopicSvc<T> {
-                        type Response = super::CreateSchemasTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateSchemasTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::create_schemas_topic(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSchemasTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_schemas_topic(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/CreateDelayedTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateDelayedTopicSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::CreateDelayedTopicRequest>
-                    for CreateDelayedTopicSvc<T> {
-                        type Response = super::CreateDelayedTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateDelayedTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::create_delayed_topic(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateDelayedTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_delayed_topic(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/RegisterCoordinator" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterCoordinatorSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::RegisterCoordinatorRequest>
-                    for RegisterCoordinatorSvc<T> {
-                        type Response = super::RegisterCoordinatorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterCoordinatorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::register_coordinator(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterCoordinatorSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::register_coordinator(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/CoordinatorSession" => {
                     #[allow(non_camel_case_types)]
@@ -2361,141 +1748,25 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/RenewShardLease" => {
-                    #[allow(non_camel_case_types)]
-                    struct RenewShardLeaseSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::RenewShardLeaseRequest>
-                    for RenewShardLeaseSvc<T> {
-                        type Response = super::RenewShardLeaseResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RenewShardLeaseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::renew_shard_lease(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RenewShardLeaseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::renew_shard_lease(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/ReportData" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportDataSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::ReportDataRequest>
-                    for ReportDataSvc<T> {
-                        type Response = super::ReportDataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportDataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::report_data(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportDataSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::report_data(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/ChangeAccess" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeAccessSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::ChangeAccessRequest>
-                    for ChangeAccessSvc<T> {
-                        type Response = super::ChangeAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeAccessRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::change_access(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeAccessSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::change_access(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ControllerService/WatchImage" => {
                     #[allow(non_camel_case_types)]
@@ -2544,50 +1815,11 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/DescribeQuorum" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeQuorumSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::DescribeQuorumRequest>
-                    for DescribeQuorumSvc<T> {
-                        type Response = super::DescribeQuorumResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeQuorumRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::describe_quorum(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeQuorumSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_quorum(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -3283,22 +2515,12 @@ pub mod queue_log_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ScanRequest>,
         ) -> std::result::Result<tonic::Response<super::ScanResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.QueueLogService/Scan",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.internal.v1.QueueLogService", "Scan"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.QueueLogService/Scan";
+            let method = GrpcMethod::new("thalweg.internal.v1.QueueLogService", "Scan");
+            let codec = crate::unary::Codec::decoding::<super::ScanResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Copies records to a dead-letter topic. Answers when the copies are durable.
         pub async fn copy_dead_letters(
@@ -3308,27 +2530,12 @@ pub mod queue_log_service_client {
             tonic::Response<super::CopyDeadLettersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.QueueLogService/CopyDeadLetters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.QueueLogService",
-                        "CopyDeadLetters",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.QueueLogService/CopyDeadLetters";
+            let method = GrpcMethod::new("thalweg.internal.v1.QueueLogService", "CopyDeadLetters");
+            let codec = crate::unary::Codec::decoding::<super::CopyDeadLettersResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -3435,96 +2642,26 @@ pub mod queue_log_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.QueueLogService/Scan" => {
-                    #[allow(non_camel_case_types)]
-                    struct ScanSvc<T: QueueLogService>(pub Arc<T>);
-                    impl<
-                        T: QueueLogService,
-                    > tonic::server::UnaryService<super::ScanRequest> for ScanSvc<T> {
-                        type Response = super::ScanResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ScanRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueLogService>::scan(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ScanSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::scan(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.QueueLogService/CopyDeadLetters" => {
-                    #[allow(non_camel_case_types)]
-                    struct CopyDeadLettersSvc<T: QueueLogService>(pub Arc<T>);
-                    impl<
-                        T: QueueLogService,
-                    > tonic::server::UnaryService<super::CopyDeadLettersRequest>
-                    for CopyDeadLettersSvc<T> {
-                        type Response = super::CopyDeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CopyDeadLettersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueLogService>::copy_dead_letters(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CopyDeadLettersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::copy_dead_letters(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -4011,27 +3148,12 @@ pub mod transaction_marker_service_client {
             tonic::Response<super::WriteMarkersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.TransactionMarkerService/WriteMarkers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.TransactionMarkerService",
-                        "WriteMarkers",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.TransactionMarkerService/WriteMarkers";
+            let method = GrpcMethod::new("thalweg.internal.v1.TransactionMarkerService", "WriteMarkers");
+            let codec = crate::unary::Codec::decoding::<super::WriteMarkersResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -4135,55 +3257,19 @@ pub mod transaction_marker_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.TransactionMarkerService/WriteMarkers" => {
-                    #[allow(non_camel_case_types)]
-                    struct WriteMarkersSvc<T: TransactionMarkerService>(pub Arc<T>);
-                    impl<
-                        T: TransactionMarkerService,
-                    > tonic::server::UnaryService<super::WriteMarkersRequest>
-                    for WriteMarkersSvc<T> {
-                        type Response = super::WriteMarkersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WriteMarkersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionMarkerService>::write_markers(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WriteMarkersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::write_markers(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -4668,6 +3754,12 @@ pub mod coordinator_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.CoordinatorService/Exchange" => {
                     #[allow(non_camel_case_types)]
@@ -5035,6 +4127,12 @@ pub mod group_log_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.GroupLogService/Append" => {
                     #[allow(non_camel_case_types)]
@@ -5341,27 +4439,12 @@ pub mod delay_shard_service_client {
             tonic::Response<super::StoreDelayedResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.DelayShardService/StoreDelayed",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.DelayShardService",
-                        "StoreDelayed",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/StoreDelayed";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "StoreDelayed");
+            let codec = crate::unary::Codec::decoding::<super::StoreDelayedResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Counts the records of a shard.
         pub async fn describe_shard(
@@ -5371,27 +4454,12 @@ pub mod delay_shard_service_client {
             tonic::Response<super::DescribeShardResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.DelayShardService/DescribeShard",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.DelayShardService",
-                        "DescribeShard",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/DescribeShard";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "DescribeShard");
+            let codec = crate::unary::Codec::decoding::<super::DescribeShardResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists records of a shard.
         pub async fn list_shard(
@@ -5401,24 +4469,12 @@ pub mod delay_shard_service_client {
             tonic::Response<super::ListShardResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.DelayShardService/ListShard",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.internal.v1.DelayShardService", "ListShard"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/ListShard";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "ListShard");
+            let codec = crate::unary::Codec::decoding::<super::ListShardResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Cancels records of a shard. Answers when that is durable.
         pub async fn cancel_in_shard(
@@ -5428,27 +4484,12 @@ pub mod delay_shard_service_client {
             tonic::Response<super::CancelInShardResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.DelayShardService/CancelInShard",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.DelayShardService",
-                        "CancelInShard",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/CancelInShard";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "CancelInShard");
+            let codec = crate::unary::Codec::decoding::<super::CancelInShardResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
         pub async fn append_due(
@@ -5458,24 +4499,12 @@ pub mod delay_shard_service_client {
             tonic::Response<super::AppendDueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.DelayShardService/AppendDue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.internal.v1.DelayShardService", "AppendDue"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/AppendDue";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "AppendDue");
+            let codec = crate::unary::Codec::decoding::<super::AppendDueResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -5610,234 +4639,47 @@ pub mod delay_shard_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.DelayShardService/StoreDelayed" => {
-                    #[allow(non_camel_case_types)]
-                    struct StoreDelayedSvc<T: DelayShardService>(pub Arc<T>);
-                    impl<
-                        T: DelayShardService,
-                    > tonic::server::UnaryService<super::StoreDelayedRequest>
-                    for StoreDelayedSvc<T> {
-                        type Response = super::StoreDelayedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StoreDelayedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayShardService>::store_delayed(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StoreDelayedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::store_delayed(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.DelayShardService/DescribeShard" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeShardSvc<T: DelayShardService>(pub Arc<T>);
-                    impl<
-                        T: DelayShardService,
-                    > tonic::server::UnaryService<super::DescribeShardRequest>
-                    for DescribeShardSvc<T> {
-                        type Response = super::DescribeShardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeShardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayShardService>::describe_shard(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeShardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_shard(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.DelayShardService/ListShard" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListShardSvc<T: DelayShardService>(pub Arc<T>);
-                    impl<
-                        T: DelayShardService,
-                    > tonic::server::UnaryService<super::ListShardRequest>
-                    for ListShardSvc<T> {
-                        type Response = super::ListShardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListShardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayShardService>::list_shard(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListShardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_shard(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.DelayShardService/CancelInShard" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelInShardSvc<T: DelayShardService>(pub Arc<T>);
-                    impl<
-                        T: DelayShardService,
-                    > tonic::server::UnaryService<super::CancelInShardRequest>
-                    for CancelInShardSvc<T> {
-                        type Response = super::CancelInShardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelInShardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayShardService>::cancel_in_shard(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelInShardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::cancel_in_shard(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.DelayShardService/AppendDue" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendDueSvc<T: DelayShardService>(pub Arc<T>);
-                    impl<
-                        T: DelayShardService,
-                    > tonic::server::UnaryService<super::AppendDueRequest>
-                    for AppendDueSvc<T> {
-                        type Response = super::AppendDueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AppendDueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayShardService>::append_due(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendDueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::append_due(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -6170,6 +5012,12 @@ pub mod raft_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.RaftService/Deliver" => {
                     #[allow(non_camel_case_types)]
@@ -6665,27 +5513,12 @@ pub mod replication_service_client {
             tonic::Response<super::ReadReplicaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ReplicationService/ReadReplica",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ReplicationService",
-                        "ReadReplica",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ReplicationService/ReadReplica";
+            let method = GrpcMethod::new("thalweg.internal.v1.ReplicationService", "ReadReplica");
+            let codec = crate::unary::Codec::decoding::<super::ReadReplicaResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the problems of the broker that answers. Called by another broker that describes the cluster to a
         /// client.
@@ -6696,27 +5529,12 @@ pub mod replication_service_client {
             tonic::Response<super::DescribeProblemsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ReplicationService/DescribeProblems",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ReplicationService",
-                        "DescribeProblems",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ReplicationService/DescribeProblems";
+            let method = GrpcMethod::new("thalweg.internal.v1.ReplicationService", "DescribeProblems");
+            let codec = crate::unary::Codec::decoding::<super::DescribeProblemsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the usage on the broker that answers. Called by another broker that serves DescribeUsage.
         pub async fn describe_own_usage(
@@ -6726,27 +5544,12 @@ pub mod replication_service_client {
             tonic::Response<super::DescribeOwnUsageResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.internal.v1.ReplicationService/DescribeOwnUsage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.internal.v1.ReplicationService",
-                        "DescribeOwnUsage",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.ReplicationService/DescribeOwnUsage";
+            let method = GrpcMethod::new("thalweg.internal.v1.ReplicationService", "DescribeOwnUsage");
+            let codec = crate::unary::Codec::decoding::<super::DescribeOwnUsageResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -6883,6 +5686,12 @@ pub mod replication_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.internal.v1.ReplicationService/Replicate" => {
                     #[allow(non_camel_case_types)]
@@ -6933,148 +5742,25 @@ pub mod replication_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ReplicationService/ReadReplica" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadReplicaSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<
-                        T: ReplicationService,
-                    > tonic::server::UnaryService<super::ReadReplicaRequest>
-                    for ReadReplicaSvc<T> {
-                        type Response = super::ReadReplicaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadReplicaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ReplicationService>::read_replica(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadReplicaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::read_replica(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ReplicationService/DescribeProblems" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeProblemsSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<
-                        T: ReplicationService,
-                    > tonic::server::UnaryService<super::DescribeProblemsRequest>
-                    for DescribeProblemsSvc<T> {
-                        type Response = super::DescribeProblemsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeProblemsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ReplicationService>::describe_problems(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeProblemsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_problems(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.internal.v1.ReplicationService/DescribeOwnUsage" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeOwnUsageSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<
-                        T: ReplicationService,
-                    > tonic::server::UnaryService<super::DescribeOwnUsageRequest>
-                    for DescribeOwnUsageSvc<T> {
-                        type Response = super::DescribeOwnUsageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeOwnUsageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ReplicationService>::describe_own_usage(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeOwnUsageSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_own_usage(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {

@@ -611,22 +611,12 @@ pub mod access_service_client {
             tonic::Response<super::CreateTokenResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/CreateToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "CreateToken"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/CreateToken";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "CreateToken");
+            let codec = crate::unary::Codec::decoding::<super::CreateTokenResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the tokens, without their secrets.
         pub async fn list_tokens(
@@ -636,22 +626,12 @@ pub mod access_service_client {
             tonic::Response<super::ListTokensResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/ListTokens",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListTokens"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/ListTokens";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "ListTokens");
+            let codec = crate::unary::Codec::decoding::<super::ListTokensResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Revokes a token. Brokers end the open streams of its users as soon as they learn of it.
         /// Errors: NOT_FOUND.
@@ -662,22 +642,12 @@ pub mod access_service_client {
             tonic::Response<super::DeleteTokenResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/DeleteToken",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "DeleteToken"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/DeleteToken";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "DeleteToken");
+            let codec = crate::unary::Codec::decoding::<super::DeleteTokenResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Creates a user with a password, for LoginService. The cluster stores a hash of the password.
         /// Errors: INVALID_ARGUMENT with the name of the field; RESOURCE_EXHAUSTED (too many logins at the moment).
@@ -688,22 +658,12 @@ pub mod access_service_client {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/CreateUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "CreateUser"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/CreateUser";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "CreateUser");
+            let codec = crate::unary::Codec::decoding::<super::CreateUserResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the users who have passwords.
         pub async fn list_users(
@@ -713,22 +673,12 @@ pub mod access_service_client {
             tonic::Response<super::ListUsersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/ListUsers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/ListUsers";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "ListUsers");
+            let codec = crate::unary::Codec::decoding::<super::ListUsersResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes the password of a user, and ends the user's logins with their open streams.
         /// Errors: INVALID_ARGUMENT with the name of the field; RESOURCE_EXHAUSTED (too many logins at the moment).
@@ -739,22 +689,12 @@ pub mod access_service_client {
             tonic::Response<super::SetPasswordResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/SetPassword",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "SetPassword"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/SetPassword";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "SetPassword");
+            let codec = crate::unary::Codec::decoding::<super::SetPasswordResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Removes the password of a user, and ends the user's logins with their open streams. Other tokens, access
         /// rules and roles of the user stay.
@@ -766,22 +706,12 @@ pub mod access_service_client {
             tonic::Response<super::DeleteUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/DeleteUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "DeleteUser"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/DeleteUser";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "DeleteUser");
+            let codec = crate::unary::Codec::decoding::<super::DeleteUserResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Adds access rules. A rule that exists already is kept.
         /// Errors: INVALID_ARGUMENT with the name of the field.
@@ -792,22 +722,12 @@ pub mod access_service_client {
             tonic::Response<super::AddAccessRulesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/AddAccessRules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "AddAccessRules"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/AddAccessRules";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "AddAccessRules");
+            let codec = crate::unary::Codec::decoding::<super::AddAccessRulesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Removes access rules, and returns those that existed.
         pub async fn remove_access_rules(
@@ -817,24 +737,12 @@ pub mod access_service_client {
             tonic::Response<super::RemoveAccessRulesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/RemoveAccessRules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.AccessService", "RemoveAccessRules"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/RemoveAccessRules";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "RemoveAccessRules");
+            let codec = crate::unary::Codec::decoding::<super::RemoveAccessRulesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the access rules, ordered by resource.
         pub async fn list_access_rules(
@@ -844,22 +752,12 @@ pub mod access_service_client {
             tonic::Response<super::ListAccessRulesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/ListAccessRules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListAccessRules"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/ListAccessRules";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "ListAccessRules");
+            let codec = crate::unary::Codec::decoding::<super::ListAccessRulesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Gives roles to principals, or takes them away. A principal has all rights of its roles.
         pub async fn alter_roles(
@@ -869,22 +767,12 @@ pub mod access_service_client {
             tonic::Response<super::AlterRolesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/AlterRoles",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "AlterRoles"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/AlterRoles";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "AlterRoles");
+            let codec = crate::unary::Codec::decoding::<super::AlterRolesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists which principal has which role.
         pub async fn list_roles(
@@ -894,22 +782,12 @@ pub mod access_service_client {
             tonic::Response<super::ListRolesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/ListRoles",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListRoles"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/ListRoles";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "ListRoles");
+            let codec = crate::unary::Codec::decoding::<super::ListRolesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Limits how much a caller may use of each broker.
         /// Errors: INVALID_ARGUMENT with the name of the field.
@@ -920,22 +798,12 @@ pub mod access_service_client {
             tonic::Response<super::SetQuotaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/SetQuota",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "SetQuota"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/SetQuota";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "SetQuota");
+            let codec = crate::unary::Codec::decoding::<super::SetQuotaResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the quotas, ordered by principal.
         pub async fn list_quotas(
@@ -945,22 +813,12 @@ pub mod access_service_client {
             tonic::Response<super::ListQuotasResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/ListQuotas",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListQuotas"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/ListQuotas";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "ListQuotas");
+            let codec = crate::unary::Codec::decoding::<super::ListQuotasResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Answers whether a principal may do something, and which rule decides.
         pub async fn check_access(
@@ -970,22 +828,12 @@ pub mod access_service_client {
             tonic::Response<super::CheckAccessResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/CheckAccess",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "CheckAccess"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/CheckAccess";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "CheckAccess");
+            let codec = crate::unary::Codec::decoding::<super::CheckAccessResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the principal of the caller.
         pub async fn describe_caller(
@@ -995,22 +843,12 @@ pub mod access_service_client {
             tonic::Response<super::DescribeCallerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/DescribeCaller",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "DescribeCaller"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/DescribeCaller";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "DescribeCaller");
+            let codec = crate::unary::Codec::decoding::<super::DescribeCallerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Ends the login whose token the caller uses, and the streams that use it. Does nothing for callers with
         /// another credential.
@@ -1018,22 +856,12 @@ pub mod access_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LogoutRequest>,
         ) -> std::result::Result<tonic::Response<super::LogoutResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AccessService/Logout",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AccessService", "Logout"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AccessService/Logout";
+            let method = GrpcMethod::new("thalweg.v1.AccessService", "Logout");
+            let codec = crate::unary::Codec::decoding::<super::LogoutResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -1275,774 +1103,131 @@ pub mod access_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.AccessService/CreateToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTokenSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::CreateTokenRequest>
-                    for CreateTokenSvc<T> {
-                        type Response = super::CreateTokenResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::create_token(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTokenSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_token(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/ListTokens" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTokensSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListTokensRequest>
-                    for ListTokensSvc<T> {
-                        type Response = super::ListTokensResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTokensRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_tokens(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTokensSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_tokens(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/DeleteToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteTokenSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::DeleteTokenRequest>
-                    for DeleteTokenSvc<T> {
-                        type Response = super::DeleteTokenResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteTokenRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::delete_token(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteTokenSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_token(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/CreateUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateUserSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::CreateUserRequest>
-                    for CreateUserSvc<T> {
-                        type Response = super::CreateUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::create_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_user(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/ListUsers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListUsersSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListUsersRequest>
-                    for ListUsersSvc<T> {
-                        type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListUsersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_users(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListUsersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_users(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/SetPassword" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetPasswordSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::SetPasswordRequest>
-                    for SetPasswordSvc<T> {
-                        type Response = super::SetPasswordResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetPasswordRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::set_password(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetPasswordSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::set_password(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/DeleteUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteUserSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::DeleteUserRequest>
-                    for DeleteUserSvc<T> {
-                        type Response = super::DeleteUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::delete_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_user(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/AddAccessRules" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddAccessRulesSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::AddAccessRulesRequest>
-                    for AddAccessRulesSvc<T> {
-                        type Response = super::AddAccessRulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddAccessRulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::add_access_rules(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddAccessRulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::add_access_rules(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/RemoveAccessRules" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveAccessRulesSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::RemoveAccessRulesRequest>
-                    for RemoveAccessRulesSvc<T> {
-                        type Response = super::RemoveAccessRulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveAccessRulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::remove_access_rules(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveAccessRulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::remove_access_rules(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/ListAccessRules" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListAccessRulesSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListAccessRulesRequest>
-                    for ListAccessRulesSvc<T> {
-                        type Response = super::ListAccessRulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListAccessRulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_access_rules(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListAccessRulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_access_rules(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/AlterRoles" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterRolesSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::AlterRolesRequest>
-                    for AlterRolesSvc<T> {
-                        type Response = super::AlterRolesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterRolesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::alter_roles(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterRolesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::alter_roles(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/ListRoles" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRolesSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListRolesRequest>
-                    for ListRolesSvc<T> {
-                        type Response = super::ListRolesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRolesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_roles(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRolesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_roles(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/SetQuota" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetQuotaSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::SetQuotaRequest>
-                    for SetQuotaSvc<T> {
-                        type Response = super::SetQuotaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetQuotaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::set_quota(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetQuotaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::set_quota(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/ListQuotas" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListQuotasSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListQuotasRequest>
-                    for ListQuotasSvc<T> {
-                        type Response = super::ListQuotasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListQuotasRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_quotas(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListQuotasSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_quotas(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/CheckAccess" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckAccessSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::CheckAccessRequest>
-                    for CheckAccessSvc<T> {
-                        type Response = super::CheckAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckAccessRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::check_access(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckAccessSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::check_access(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/DescribeCaller" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeCallerSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::DescribeCallerRequest>
-                    for DescribeCallerSvc<T> {
-                        type Response = super::DescribeCallerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeCallerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::describe_caller(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeCallerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_caller(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AccessService/Logout" => {
-                    #[allow(non_camel_case_types)]
-                    struct LogoutSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::LogoutRequest>
-                    for LogoutSvc<T> {
-                        type Response = super::LogoutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LogoutRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::logout(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LogoutSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::logout(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -2848,22 +2033,12 @@ pub mod login_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LoginRequest>,
         ) -> std::result::Result<tonic::Response<super::LoginResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.LoginService/Login",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.LoginService", "Login"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.LoginService/Login";
+            let method = GrpcMethod::new("thalweg.v1.LoginService", "Login");
+            let codec = crate::unary::Codec::decoding::<super::LoginResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Replaces a user's password. All logins of the user end.
         /// Errors: as Login.
@@ -2874,22 +2049,12 @@ pub mod login_service_client {
             tonic::Response<super::ChangePasswordResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.LoginService/ChangePassword",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.LoginService", "ChangePassword"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.LoginService/ChangePassword";
+            let method = GrpcMethod::new("thalweg.v1.LoginService", "ChangePassword");
+            let codec = crate::unary::Codec::decoding::<super::ChangePasswordResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -3003,95 +2168,26 @@ pub mod login_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.LoginService/Login" => {
-                    #[allow(non_camel_case_types)]
-                    struct LoginSvc<T: LoginService>(pub Arc<T>);
-                    impl<
-                        T: LoginService,
-                    > tonic::server::UnaryService<super::LoginRequest> for LoginSvc<T> {
-                        type Response = super::LoginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LoginRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LoginService>::login(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LoginSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::login(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.LoginService/ChangePassword" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangePasswordSvc<T: LoginService>(pub Arc<T>);
-                    impl<
-                        T: LoginService,
-                    > tonic::server::UnaryService<super::ChangePasswordRequest>
-                    for ChangePasswordSvc<T> {
-                        type Response = super::ChangePasswordResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangePasswordRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LoginService>::change_password(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangePasswordSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::change_password(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -3617,22 +2713,12 @@ pub mod producer_service_client {
             tonic::Response<super::ProduceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ProducerService/Produce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ProducerService", "Produce"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ProducerService/Produce";
+            let method = GrpcMethod::new("thalweg.v1.ProducerService", "Produce");
+            let codec = crate::unary::Codec::decoding::<super::ProduceResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         /// answers in the same order. The server's first message is `opened`. A failed request does not end the
@@ -3673,22 +2759,12 @@ pub mod producer_service_client {
             tonic::Response<super::InitProducerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ProducerService/InitProducer",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ProducerService", "InitProducer"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ProducerService/InitProducer";
+            let method = GrpcMethod::new("thalweg.v1.ProducerService", "InitProducer");
+            let codec = crate::unary::Codec::decoding::<super::InitProducerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -3816,51 +2892,19 @@ pub mod producer_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.ProducerService/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: ProducerService>(pub Arc<T>);
-                    impl<
-                        T: ProducerService,
-                    > tonic::server::UnaryService<super::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ProducerService>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::produce(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ProducerService/ProduceStream" => {
                     #[allow(non_camel_case_types)]
@@ -3912,49 +2956,11 @@ pub mod producer_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.ProducerService/InitProducer" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitProducerSvc<T: ProducerService>(pub Arc<T>);
-                    impl<
-                        T: ProducerService,
-                    > tonic::server::UnaryService<super::InitProducerRequest>
-                    for InitProducerSvc<T> {
-                        type Response = super::InitProducerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InitProducerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ProducerService>::init_producer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitProducerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::init_producer(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -4619,22 +3625,12 @@ pub mod schema_service_client {
             tonic::Response<super::RegisterSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/RegisterSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "RegisterSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/RegisterSchema";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "RegisterSchema");
+            let codec = crate::unary::Codec::decoding::<super::RegisterSchemaResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Finds the version of a subject that has a schema.
         /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_SCHEMA.
@@ -4645,22 +3641,12 @@ pub mod schema_service_client {
             tonic::Response<super::FindSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/FindSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "FindSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/FindSchema";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "FindSchema");
+            let codec = crate::unary::Codec::decoding::<super::FindSchemaResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Tells whether a schema is compatible with a subject. Changes nothing.
         /// Errors: INVALID_SCHEMA. With a version's number also UNKNOWN_SCHEMA.
@@ -4671,22 +3657,12 @@ pub mod schema_service_client {
             tonic::Response<super::CheckSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/CheckSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "CheckSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/CheckSchema";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "CheckSchema");
+            let codec = crate::unary::Codec::decoding::<super::CheckSchemaResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the schema with an id or a GUID. A broker that knows the schema answers also without a coordinator.
         /// Errors: UNKNOWN_SCHEMA.
@@ -4697,22 +3673,12 @@ pub mod schema_service_client {
             tonic::Response<super::GetSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/GetSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "GetSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/GetSchema";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "GetSchema");
+            let codec = crate::unary::Codec::decoding::<super::GetSchemaResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns one version of a subject.
         /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
@@ -4723,22 +3689,12 @@ pub mod schema_service_client {
             tonic::Response<super::GetSchemaVersionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/GetSchemaVersion",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "GetSchemaVersion"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/GetSchemaVersion";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "GetSchemaVersion");
+            let codec = crate::unary::Codec::decoding::<super::GetSchemaVersionResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the versions that the caller may read, ordered by subject and number.
         pub async fn list_schema_versions(
@@ -4748,24 +3704,12 @@ pub mod schema_service_client {
             tonic::Response<super::ListSchemaVersionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/ListSchemaVersions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.SchemaService", "ListSchemaVersions"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/ListSchemaVersions";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "ListSchemaVersions");
+            let codec = crate::unary::Codec::decoding::<super::ListSchemaVersionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Deletes one or all versions of a subject.
         /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
@@ -4777,24 +3721,12 @@ pub mod schema_service_client {
             tonic::Response<super::DeleteSchemaVersionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/DeleteSchemaVersions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.SchemaService", "DeleteSchemaVersions"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/DeleteSchemaVersions";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "DeleteSchemaVersions");
+            let codec = crate::unary::Codec::decoding::<super::DeleteSchemaVersionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the settings of a subject, or of the whole registry. The subject need not exist.
         pub async fn describe_subject(
@@ -4804,22 +3736,12 @@ pub mod schema_service_client {
             tonic::Response<super::DescribeSubjectResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/DescribeSubject",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "DescribeSubject"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/DescribeSubject";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "DescribeSubject");
+            let codec = crate::unary::Codec::decoding::<super::DescribeSubjectResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes the settings of a subject, or of the whole registry. The subject need not exist.
         /// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
@@ -4830,22 +3752,12 @@ pub mod schema_service_client {
             tonic::Response<super::ConfigureSubjectResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/ConfigureSubject",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "ConfigureSubject"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/ConfigureSubject";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "ConfigureSubject");
+            let codec = crate::unary::Codec::decoding::<super::ConfigureSubjectResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Turns the keys and values of records into JSON, with the schemas that they name.
         pub async fn decode_records(
@@ -4855,22 +3767,12 @@ pub mod schema_service_client {
             tonic::Response<super::DecodeRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/DecodeRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "DecodeRecords"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/DecodeRecords";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "DecodeRecords");
+            let codec = crate::unary::Codec::decoding::<super::DecodeRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Turns JSON into keys or values that name a schema of a subject.
         /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
@@ -4881,22 +3783,12 @@ pub mod schema_service_client {
             tonic::Response<super::EncodeValuesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/EncodeValues",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "EncodeValues"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/EncodeValues";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "EncodeValues");
+            let codec = crate::unary::Codec::decoding::<super::EncodeValuesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -5092,509 +3984,89 @@ pub mod schema_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.SchemaService/RegisterSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
-                    for RegisterSchemaSvc<T> {
-                        type Response = super::RegisterSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::register_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::register_schema(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/FindSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::FindSchemaRequest>
-                    for FindSchemaSvc<T> {
-                        type Response = super::FindSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::find_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::find_schema(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/CheckSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::CheckSchemaRequest>
-                    for CheckSchemaSvc<T> {
-                        type Response = super::CheckSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::check_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::check_schema(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/GetSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::GetSchemaRequest>
-                    for GetSchemaSvc<T> {
-                        type Response = super::GetSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::get_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::get_schema(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/GetSchemaVersion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaVersionSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::GetSchemaVersionRequest>
-                    for GetSchemaVersionSvc<T> {
-                        type Response = super::GetSchemaVersionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaVersionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::get_schema_version(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaVersionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::get_schema_version(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/ListSchemaVersions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::ListSchemaVersionsRequest>
-                    for ListSchemaVersionsSvc<T> {
-                        type Response = super::ListSchemaVersionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSchemaVersionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::list_schema_versions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSchemaVersionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_schema_versions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/DeleteSchemaVersions" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::DeleteSchemaVersionsRequest>
-                    for DeleteSchemaVersionsSvc<T> {
-                        type Response = super::DeleteSchemaVersionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::delete_schema_versions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSchemaVersionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_schema_versions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/DescribeSubject" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSubjectSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::DescribeSubjectRequest>
-                    for DescribeSubjectSvc<T> {
-                        type Response = super::DescribeSubjectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeSubjectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::describe_subject(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSubjectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_subject(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/ConfigureSubject" => {
-                    #[allow(non_camel_case_types)]
-                    struct ConfigureSubjectSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::ConfigureSubjectRequest>
-                    for ConfigureSubjectSvc<T> {
-                        type Response = super::ConfigureSubjectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ConfigureSubjectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::configure_subject(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ConfigureSubjectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::configure_subject(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/DecodeRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct DecodeRecordsSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::DecodeRecordsRequest>
-                    for DecodeRecordsSvc<T> {
-                        type Response = super::DecodeRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DecodeRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::decode_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DecodeRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::decode_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.SchemaService/EncodeValues" => {
-                    #[allow(non_camel_case_types)]
-                    struct EncodeValuesSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::EncodeValuesRequest>
-                    for EncodeValuesSvc<T> {
-                        type Response = super::EncodeValuesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EncodeValuesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::encode_values(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EncodeValuesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::encode_values(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -6399,22 +4871,12 @@ pub mod consumer_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ConsumerService/Fetch",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "Fetch"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ConsumerService/Fetch";
+            let method = GrpcMethod::new("thalweg.v1.ConsumerService", "Fetch");
+            let codec = crate::unary::Codec::decoding::<super::FetchResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Reads continuously, as long as the client grants credit. The first message must be `start`. When the
         /// client half-closes, the server ends the stream with OK.
@@ -6483,22 +4945,12 @@ pub mod consumer_service_client {
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ConsumerService/ListOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "ListOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ConsumerService/ListOffsets";
+            let method = GrpcMethod::new("thalweg.v1.ConsumerService", "ListOffsets");
+            let codec = crate::unary::Codec::decoding::<super::ListOffsetsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
         /// tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
@@ -6507,22 +4959,12 @@ pub mod consumer_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SearchRequest>,
         ) -> std::result::Result<tonic::Response<super::SearchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ConsumerService/Search",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "Search"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ConsumerService/Search";
+            let method = GrpcMethod::new("thalweg.v1.ConsumerService", "Search");
+            let codec = crate::unary::Codec::decoding::<super::SearchResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -6669,50 +5111,19 @@ pub mod consumer_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.ConsumerService/Fetch" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: ConsumerService>(pub Arc<T>);
-                    impl<
-                        T: ConsumerService,
-                    > tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
-                        type Response = super::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ConsumerService>::fetch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::fetch(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ConsumerService/FetchStream" => {
                     #[allow(non_camel_case_types)]
@@ -6809,94 +5220,18 @@ pub mod consumer_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.ConsumerService/ListOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOffsetsSvc<T: ConsumerService>(pub Arc<T>);
-                    impl<
-                        T: ConsumerService,
-                    > tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
-                        type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ConsumerService>::list_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ConsumerService/Search" => {
-                    #[allow(non_camel_case_types)]
-                    struct SearchSvc<T: ConsumerService>(pub Arc<T>);
-                    impl<
-                        T: ConsumerService,
-                    > tonic::server::UnaryService<super::SearchRequest>
-                    for SearchSvc<T> {
-                        type Response = super::SearchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SearchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ConsumerService>::search(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SearchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::search(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -7969,22 +6304,12 @@ pub mod admin_service_client {
             tonic::Response<super::CreateTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/CreateTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "CreateTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/CreateTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "CreateTopics");
+            let codec = crate::unary::Codec::decoding::<super::CreateTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Deletes topics and all their records.
         /// Errors: NOT_FOUND.
@@ -7995,22 +6320,12 @@ pub mod admin_service_client {
             tonic::Response<super::DeleteTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DeleteTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DeleteTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DeleteTopics");
+            let codec = crate::unary::Codec::decoding::<super::DeleteTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists topics, ordered by name.
         pub async fn list_topics(
@@ -8020,22 +6335,12 @@ pub mod admin_service_client {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ListTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ListTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ListTopics");
+            let codec = crate::unary::Codec::decoding::<super::ListTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Describes topics: partitions, leaders, replicas, ISR, configuration.
         /// Errors: NOT_FOUND.
@@ -8046,22 +6351,12 @@ pub mod admin_service_client {
             tonic::Response<super::DescribeTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DescribeTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DescribeTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DescribeTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DescribeTopics");
+            let codec = crate::unary::Codec::decoding::<super::DescribeTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Adds partitions to a topic. The number of partitions cannot be reduced. Some keys move to other
         /// partitions.
@@ -8072,22 +6367,12 @@ pub mod admin_service_client {
             tonic::Response<super::CreatePartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/CreatePartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "CreatePartitions"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/CreatePartitions";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "CreatePartitions");
+            let codec = crate::unary::Codec::decoding::<super::CreatePartitionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the complete configuration of a topic: value, default, unit and meaning of each key.
         pub async fn describe_configs(
@@ -8097,22 +6382,12 @@ pub mod admin_service_client {
             tonic::Response<super::DescribeConfigsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DescribeConfigs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DescribeConfigs"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DescribeConfigs";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DescribeConfigs");
+            let codec = crate::unary::Codec::decoding::<super::DescribeConfigsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Sets keys of a topic's configuration, or resets them to their defaults.
         pub async fn alter_configs(
@@ -8122,22 +6397,12 @@ pub mod admin_service_client {
             tonic::Response<super::AlterConfigsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/AlterConfigs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "AlterConfigs"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/AlterConfigs";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "AlterConfigs");
+            let codec = crate::unary::Codec::decoding::<super::AlterConfigsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Deletes the records below an offset. They can no longer be read, and their disk space is freed later.
         /// Errors: INVALID_TRANSACTION_STATE if an open transaction has some of the records, unless force is set.
@@ -8148,22 +6413,12 @@ pub mod admin_service_client {
             tonic::Response<super::DeleteRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DeleteRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteRecords"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DeleteRecords";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DeleteRecords");
+            let codec = crate::unary::Codec::decoding::<super::DeleteRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Moves leaderships to the preferred replicas, or elects leaders for offline partitions, which may lose
         /// records.
@@ -8174,22 +6429,12 @@ pub mod admin_service_client {
             tonic::Response<super::ElectLeadersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ElectLeaders",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ElectLeaders"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ElectLeaders";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ElectLeaders");
+            let codec = crate::unary::Codec::decoding::<super::ElectLeadersResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Moves partitions to other replicas. Answers when the change is recorded in the metadata.
         /// ListReassignments shows the progress.
@@ -8201,24 +6446,12 @@ pub mod admin_service_client {
             tonic::Response<super::ReassignPartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ReassignPartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.AdminService", "ReassignPartitions"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ReassignPartitions";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ReassignPartitions");
+            let codec = crate::unary::Codec::decoding::<super::ReassignPartitionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the reassignments in progress.
         pub async fn list_reassignments(
@@ -8228,22 +6461,12 @@ pub mod admin_service_client {
             tonic::Response<super::ListReassignmentsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ListReassignments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListReassignments"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ListReassignments";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ListReassignments");
+            let codec = crate::unary::Codec::decoding::<super::ListReassignmentsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Starts to move all replicas off a broker, or cancels this. DescribeCluster shows how many replicas are
         /// left.
@@ -8255,22 +6478,12 @@ pub mod admin_service_client {
             tonic::Response<super::DrainBrokerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DrainBroker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DrainBroker"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DrainBroker";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DrainBroker");
+            let codec = crate::unary::Codec::decoding::<super::DrainBrokerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Removes a broker from the metadata. The broker must be down and hold no replica.
         /// Errors: NOT_FOUND, FAILED_PRECONDITION.
@@ -8281,22 +6494,12 @@ pub mod admin_service_client {
             tonic::Response<super::UnregisterBrokerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/UnregisterBroker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "UnregisterBroker"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/UnregisterBroker";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "UnregisterBroker");
+            let codec = crate::unary::Codec::decoding::<super::UnregisterBrokerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Removes a coordinator from the metadata. A coordinator that was shut down normally, or that has been down
         /// for a long time, is removed without this call.
@@ -8308,24 +6511,12 @@ pub mod admin_service_client {
             tonic::Response<super::UnregisterCoordinatorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/UnregisterCoordinator",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.AdminService", "UnregisterCoordinator"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/UnregisterCoordinator";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "UnregisterCoordinator");
+            let codec = crate::unary::Codec::decoding::<super::UnregisterCoordinatorResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Adds a voter to the controllers' Raft group. The new controller must be running, started with --join.
         /// Answers when the controller is a voter.
@@ -8337,22 +6528,12 @@ pub mod admin_service_client {
             tonic::Response<super::AddVoterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/AddVoter",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "AddVoter"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/AddVoter";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "AddVoter");
+            let codec = crate::unary::Codec::decoding::<super::AddVoterResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Removes a voter. Its id cannot be used again.
         /// Errors: FAILED_PRECONDITION.
@@ -8363,22 +6544,12 @@ pub mod admin_service_client {
             tonic::Response<super::RemoveVoterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/RemoveVoter",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "RemoveVoter"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/RemoveVoter";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "RemoveVoter");
+            let codec = crate::unary::Codec::decoding::<super::RemoveVoterResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists data that brokers have set aside because the metadata does not know it. This happens when the
         /// controllers were restored from an older copy, or set up again. Only live brokers are asked.
@@ -8390,22 +6561,12 @@ pub mod admin_service_client {
             tonic::Response<super::ListSetAsideResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ListSetAside",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListSetAside"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ListSetAside";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ListSetAside");
+            let codec = crate::unary::Codec::decoding::<super::ListSetAsideResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Restores topics from data that was set aside, with their ids, partitions, replicas and configuration.
         /// Errors: NOT_FOUND, ALREADY_EXISTS (another topic has the name), FAILED_PRECONDITION (brokers that hold
@@ -8417,22 +6578,12 @@ pub mod admin_service_client {
             tonic::Response<super::RestoreSetAsideResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/RestoreSetAside",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "RestoreSetAside"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/RestoreSetAside";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "RestoreSetAside");
+            let codec = crate::unary::Codec::decoding::<super::RestoreSetAsideResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Deletes data that was set aside. Answers when the brokers have deleted it.
         /// Errors: NOT_FOUND.
@@ -8443,22 +6594,12 @@ pub mod admin_service_client {
             tonic::Response<super::DeleteSetAsideResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DeleteSetAside",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteSetAside"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DeleteSetAside";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DeleteSetAside");
+            let codec = crate::unary::Codec::decoding::<super::DeleteSetAsideResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the topics that the brokers' object store holds, of all clusters that use it.
         /// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
@@ -8469,22 +6610,12 @@ pub mod admin_service_client {
             tonic::Response<super::ListStoredTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ListStoredTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListStoredTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ListStoredTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ListStoredTopics");
+            let codec = crate::unary::Codec::decoding::<super::ListStoredTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
         /// are not copied. Answers when this broker knows the topic.
@@ -8496,24 +6627,12 @@ pub mod admin_service_client {
             tonic::Response<super::RestoreStoredTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/RestoreStoredTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.AdminService", "RestoreStoredTopic"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/RestoreStoredTopic";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "RestoreStoredTopic");
+            let codec = crate::unary::Codec::decoding::<super::RestoreStoredTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
         /// beside a copy of the cluster, the brokers delete no object until this call.
@@ -8525,22 +6644,12 @@ pub mod admin_service_client {
             tonic::Response<super::ClaimStoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/ClaimStore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ClaimStore"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ClaimStore";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ClaimStore");
+            let codec = crate::unary::Codec::decoding::<super::ClaimStoreResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the feature level in force, and the levels that each process supports.
         /// Errors: UNAVAILABLE.
@@ -8551,22 +6660,12 @@ pub mod admin_service_client {
             tonic::Response<super::DescribeFeaturesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/DescribeFeatures",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DescribeFeatures"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DescribeFeatures";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DescribeFeatures");
+            let codec = crate::unary::Codec::decoding::<super::DescribeFeaturesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Raises the feature level. The level cannot be lowered again.
         /// Errors: FAILED_PRECONDITION with the names of the processes that are too old or did not report their
@@ -8578,22 +6677,12 @@ pub mod admin_service_client {
             tonic::Response<super::UpgradeFeaturesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.AdminService/UpgradeFeatures",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.AdminService", "UpgradeFeatures"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/UpgradeFeatures";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "UpgradeFeatures");
+            let codec = crate::unary::Codec::decoding::<super::UpgradeFeaturesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -8909,1095 +6998,180 @@ pub mod admin_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.AdminService/CreateTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTopicsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::CreateTopicsRequest>
-                    for CreateTopicsSvc<T> {
-                        type Response = super::CreateTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::create_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DeleteTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteTopicsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DeleteTopicsRequest>
-                    for DeleteTopicsSvc<T> {
-                        type Response = super::DeleteTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::delete_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ListTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTopicsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ListTopicsRequest>
-                    for ListTopicsSvc<T> {
-                        type Response = super::ListTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::list_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DescribeTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeTopicsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DescribeTopicsRequest>
-                    for DescribeTopicsSvc<T> {
-                        type Response = super::DescribeTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::describe_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/CreatePartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreatePartitionsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::CreatePartitionsRequest>
-                    for CreatePartitionsSvc<T> {
-                        type Response = super::CreatePartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreatePartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::create_partitions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreatePartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_partitions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DescribeConfigs" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeConfigsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DescribeConfigsRequest>
-                    for DescribeConfigsSvc<T> {
-                        type Response = super::DescribeConfigsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeConfigsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::describe_configs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeConfigsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_configs(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/AlterConfigs" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterConfigsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::AlterConfigsRequest>
-                    for AlterConfigsSvc<T> {
-                        type Response = super::AlterConfigsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterConfigsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::alter_configs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterConfigsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::alter_configs(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DeleteRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRecordsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DeleteRecordsRequest>
-                    for DeleteRecordsSvc<T> {
-                        type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::delete_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ElectLeaders" => {
-                    #[allow(non_camel_case_types)]
-                    struct ElectLeadersSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ElectLeadersRequest>
-                    for ElectLeadersSvc<T> {
-                        type Response = super::ElectLeadersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ElectLeadersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::elect_leaders(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ElectLeadersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::elect_leaders(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ReassignPartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReassignPartitionsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ReassignPartitionsRequest>
-                    for ReassignPartitionsSvc<T> {
-                        type Response = super::ReassignPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReassignPartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::reassign_partitions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReassignPartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::reassign_partitions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ListReassignments" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListReassignmentsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ListReassignmentsRequest>
-                    for ListReassignmentsSvc<T> {
-                        type Response = super::ListReassignmentsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListReassignmentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::list_reassignments(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListReassignmentsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_reassignments(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DrainBroker" => {
-                    #[allow(non_camel_case_types)]
-                    struct DrainBrokerSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DrainBrokerRequest>
-                    for DrainBrokerSvc<T> {
-                        type Response = super::DrainBrokerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DrainBrokerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::drain_broker(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DrainBrokerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::drain_broker(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/UnregisterBroker" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnregisterBrokerSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::UnregisterBrokerRequest>
-                    for UnregisterBrokerSvc<T> {
-                        type Response = super::UnregisterBrokerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnregisterBrokerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::unregister_broker(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnregisterBrokerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::unregister_broker(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/UnregisterCoordinator" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnregisterCoordinatorSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::UnregisterCoordinatorRequest>
-                    for UnregisterCoordinatorSvc<T> {
-                        type Response = super::UnregisterCoordinatorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnregisterCoordinatorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::unregister_coordinator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnregisterCoordinatorSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::unregister_coordinator(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/AddVoter" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddVoterSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::AddVoterRequest>
-                    for AddVoterSvc<T> {
-                        type Response = super::AddVoterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddVoterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::add_voter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddVoterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::add_voter(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/RemoveVoter" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveVoterSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::RemoveVoterRequest>
-                    for RemoveVoterSvc<T> {
-                        type Response = super::RemoveVoterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveVoterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::remove_voter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveVoterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::remove_voter(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ListSetAside" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSetAsideSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ListSetAsideRequest>
-                    for ListSetAsideSvc<T> {
-                        type Response = super::ListSetAsideResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSetAsideRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::list_set_aside(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSetAsideSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_set_aside(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/RestoreSetAside" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreSetAsideSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::RestoreSetAsideRequest>
-                    for RestoreSetAsideSvc<T> {
-                        type Response = super::RestoreSetAsideResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreSetAsideRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::restore_set_aside(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreSetAsideSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::restore_set_aside(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DeleteSetAside" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSetAsideSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DeleteSetAsideRequest>
-                    for DeleteSetAsideSvc<T> {
-                        type Response = super::DeleteSetAsideResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteSetAsideRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::delete_set_aside(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSetAsideSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_set_aside(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ListStoredTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListStoredTopicsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ListStoredTopicsRequest>
-                    for ListStoredTopicsSvc<T> {
-                        type Response = super::ListStoredTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListStoredTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::list_stored_topics(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListStoredTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_stored_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/RestoreStoredTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreStoredTopicSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::RestoreStoredTopicRequest>
-                    for RestoreStoredTopicSvc<T> {
-                        type Response = super::RestoreStoredTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreStoredTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::restore_stored_topic(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreStoredTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::restore_stored_topic(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/ClaimStore" => {
-                    #[allow(non_camel_case_types)]
-                    struct ClaimStoreSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ClaimStoreRequest>
-                    for ClaimStoreSvc<T> {
-                        type Response = super::ClaimStoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ClaimStoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::claim_store(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ClaimStoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::claim_store(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/DescribeFeatures" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeFeaturesSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DescribeFeaturesRequest>
-                    for DescribeFeaturesSvc<T> {
-                        type Response = super::DescribeFeaturesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeFeaturesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::describe_features(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeFeaturesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_features(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.AdminService/UpgradeFeatures" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpgradeFeaturesSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::UpgradeFeaturesRequest>
-                    for UpgradeFeaturesSvc<T> {
-                        type Response = super::UpgradeFeaturesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpgradeFeaturesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::upgrade_features(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpgradeFeaturesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::upgrade_features(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -10546,22 +7720,12 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ClusterService/DescribeCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeCluster"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ClusterService/DescribeCluster";
+            let method = GrpcMethod::new("thalweg.v1.ClusterService", "DescribeCluster");
+            let codec = crate::unary::Codec::decoding::<super::DescribeClusterResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Describes the broker that answers: version, resources, log directories.
         pub async fn describe_broker(
@@ -10571,22 +7735,12 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeBrokerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ClusterService/DescribeBroker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeBroker"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ClusterService/DescribeBroker";
+            let method = GrpcMethod::new("thalweg.v1.ClusterService", "DescribeBroker");
+            let codec = crate::unary::Codec::decoding::<super::DescribeBrokerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
         pub async fn describe_usage(
@@ -10596,22 +7750,12 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeUsageResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ClusterService/DescribeUsage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeUsage"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ClusterService/DescribeUsage";
+            let method = GrpcMethod::new("thalweg.v1.ClusterService", "DescribeUsage");
+            let codec = crate::unary::Codec::decoding::<super::DescribeUsageResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to
         /// the leaders.
@@ -10622,22 +7766,12 @@ pub mod cluster_service_client {
             tonic::Response<super::MetadataResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.ClusterService/Metadata",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "Metadata"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.ClusterService/Metadata";
+            let method = GrpcMethod::new("thalweg.v1.ClusterService", "Metadata");
+            let codec = crate::unary::Codec::decoding::<super::MetadataResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Like Metadata, with a new message after each change.
         pub async fn watch_metadata(
@@ -10803,188 +7937,40 @@ pub mod cluster_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.ClusterService/DescribeCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeClusterSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::DescribeClusterRequest>
-                    for DescribeClusterSvc<T> {
-                        type Response = super::DescribeClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::describe_cluster(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeClusterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_cluster(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ClusterService/DescribeBroker" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeBrokerSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::DescribeBrokerRequest>
-                    for DescribeBrokerSvc<T> {
-                        type Response = super::DescribeBrokerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeBrokerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::describe_broker(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeBrokerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_broker(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ClusterService/DescribeUsage" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeUsageSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::DescribeUsageRequest>
-                    for DescribeUsageSvc<T> {
-                        type Response = super::DescribeUsageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeUsageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::describe_usage(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeUsageSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_usage(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ClusterService/Metadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct MetadataSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::MetadataRequest>
-                    for MetadataSvc<T> {
-                        type Response = super::MetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MetadataSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::metadata(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.ClusterService/WatchMetadata" => {
                     #[allow(non_camel_case_types)]
@@ -12323,22 +9309,12 @@ pub mod group_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/Join",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Join"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/Join";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "Join");
+            let codec = crate::unary::Codec::decoding::<super::JoinResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Reads the member's partitions once, and waits up to max_wait_ms for data (long poll). Each poll is also a
         /// heartbeat.
@@ -12355,22 +9331,12 @@ pub mod group_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::PollRequest>,
         ) -> std::result::Result<tonic::Response<super::PollResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/Poll",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Poll"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/Poll";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "Poll");
+            let codec = crate::unary::Codec::decoding::<super::PollResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// One step of the membership protocol (KIP-848): joins, extends the session, acknowledges an assignment, or
         /// leaves.
@@ -12383,22 +9349,12 @@ pub mod group_service_client {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/Heartbeat";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "Heartbeat");
+            let codec = crate::unary::Codec::decoding::<super::HeartbeatResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Leaves a group immediately. The member's partitions go to other members.
         /// Errors: UNKNOWN_MEMBER, UNKNOWN_GROUP, FENCED_INSTANCE, COORDINATOR_NOT_AVAILABLE.
@@ -12406,22 +9362,12 @@ pub mod group_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LeaveRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/Leave",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Leave"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/Leave";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "Leave");
+            let codec = crate::unary::Codec::decoding::<super::LeaveResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Commits offsets, either as a member, or from outside the group if the group has no members. Answers when
         /// the offsets are durable.
@@ -12435,22 +9381,12 @@ pub mod group_service_client {
             tonic::Response<super::CommitOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/CommitOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "CommitOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/CommitOffsets";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "CommitOffsets");
+            let codec = crate::unary::Codec::decoding::<super::CommitOffsetsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Returns committed offsets. An unknown group has no committed offsets; this is not an error.
         /// Errors: UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, COORDINATOR_NOT_AVAILABLE, THROTTLED, UNSTABLE_OFFSETS
@@ -12462,22 +9398,12 @@ pub mod group_service_client {
             tonic::Response<super::FetchOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/FetchOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "FetchOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/FetchOffsets";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "FetchOffsets");
+            let codec = crate::unary::Codec::decoding::<super::FetchOffsetsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the groups of the cluster, ordered by id.
         /// Errors: COORDINATOR_NOT_AVAILABLE, THROTTLED.
@@ -12488,22 +9414,12 @@ pub mod group_service_client {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/ListGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "ListGroups"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/ListGroups";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "ListGroups");
+            let codec = crate::unary::Codec::decoding::<super::ListGroupsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Describes groups: members, partitions, committed offsets and lag.
         /// Errors: INVALID_REQUEST (the descriptions together exceed 64 MiB: name fewer groups). Errors of single
@@ -12515,22 +9431,12 @@ pub mod group_service_client {
             tonic::Response<super::DescribeGroupsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/DescribeGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "DescribeGroups"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/DescribeGroups";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "DescribeGroups");
+            let codec = crate::unary::Codec::decoding::<super::DescribeGroupsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Deletes groups and their committed offsets, and queues. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
         /// UNSTABLE_OFFSETS (offsets are part of an open transaction).
@@ -12541,22 +9447,12 @@ pub mod group_service_client {
             tonic::Response<super::DeleteGroupsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/DeleteGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "DeleteGroups"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/DeleteGroups";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "DeleteGroups");
+            let codec = crate::unary::Codec::decoding::<super::DeleteGroupsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Deletes committed offsets of a group without members. If one of them is part of an open transaction,
         /// nothing is deleted. A queue forgets the named topics as a whole.
@@ -12568,22 +9464,12 @@ pub mod group_service_client {
             tonic::Response<super::DeleteOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/DeleteOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "DeleteOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/DeleteOffsets";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "DeleteOffsets");
+            let codec = crate::unary::Codec::decoding::<super::DeleteOffsetsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes the committed offsets of a group without members, or only shows the new offsets.
         /// Errors: GROUP_NOT_EMPTY, INVALID_REQUEST, UNKNOWN_TOPIC, UNKNOWN_GROUP (the request names no topics and
@@ -12595,22 +9481,12 @@ pub mod group_service_client {
             tonic::Response<super::ResetOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.GroupService/ResetOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.GroupService", "ResetOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/ResetOffsets";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "ResetOffsets");
+            let codec = crate::unary::Codec::decoding::<super::ResetOffsetsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -12836,6 +9712,12 @@ pub mod group_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.GroupService/Subscribe" => {
                     #[allow(non_camel_case_types)]
@@ -12886,494 +9768,81 @@ pub mod group_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/Join" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::JoinRequest>
-                    for JoinSvc<T> {
-                        type Response = super::JoinResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::join(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::join(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/Poll" => {
-                    #[allow(non_camel_case_types)]
-                    struct PollSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::PollRequest>
-                    for PollSvc<T> {
-                        type Response = super::PollResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PollRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::poll(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PollSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::poll(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::heartbeat(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/Leave" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaveSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::LeaveRequest> for LeaveSvc<T> {
-                        type Response = super::LeaveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::leave(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::leave(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/CommitOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
-                    for CommitOffsetsSvc<T> {
-                        type Response = super::CommitOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CommitOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::commit_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::commit_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/FetchOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
-                    for FetchOffsetsSvc<T> {
-                        type Response = super::FetchOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::fetch_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::fetch_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/ListGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_groups(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/DescribeGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeGroupsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::DescribeGroupsRequest>
-                    for DescribeGroupsSvc<T> {
-                        type Response = super::DescribeGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::describe_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_groups(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/DeleteGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::DeleteGroupsRequest>
-                    for DeleteGroupsSvc<T> {
-                        type Response = super::DeleteGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::delete_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_groups(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/DeleteOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::DeleteOffsetsRequest>
-                    for DeleteOffsetsSvc<T> {
-                        type Response = super::DeleteOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::delete_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.GroupService/ResetOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResetOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::ResetOffsetsRequest>
-                    for ResetOffsetsSvc<T> {
-                        type Response = super::ResetOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResetOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::reset_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResetOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::reset_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -14002,22 +10471,12 @@ pub mod queue_service_client {
             tonic::Response<super::ReceiveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.QueueService/Receive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.QueueService", "Receive"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/Receive";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "Receive");
+            let codec = crate::unary::Codec::decoding::<super::ReceiveResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
         /// Errors of single settlements: LOCK_LOST.
@@ -14025,22 +10484,12 @@ pub mod queue_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.QueueService/Settle",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.QueueService", "Settle"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/Settle";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "Settle");
+            let codec = crate::unary::Codec::decoding::<super::SettleResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
         /// the right to write to a dead-letter topic that it names.
@@ -14052,22 +10501,12 @@ pub mod queue_service_client {
             tonic::Response<super::ConfigureQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.QueueService/ConfigureQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.QueueService", "ConfigureQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/ConfigureQueue";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "ConfigureQueue");
+            let codec = crate::unary::Codec::decoding::<super::ConfigureQueueResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Describes a queue: its settings, its workers, and the records in each state.
         /// Errors: UNKNOWN_GROUP.
@@ -14078,22 +10517,12 @@ pub mod queue_service_client {
             tonic::Response<super::DescribeQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.QueueService/DescribeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.QueueService", "DescribeQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/DescribeQueue";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "DescribeQueue");
+            let codec = crate::unary::Codec::decoding::<super::DescribeQueueResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the dead records that a queue remembers: the newest 10,000 ranges of each partition that are still in the
         /// log, and all that wait for their copy.
@@ -14105,22 +10534,12 @@ pub mod queue_service_client {
             tonic::Response<super::ListDeadRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.QueueService/ListDeadRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.QueueService", "ListDeadRecords"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/ListDeadRecords";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "ListDeadRecords");
+            let codec = crate::unary::Codec::decoding::<super::ListDeadRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Delivers such dead records again, with a new count. Other groups do not see them again.
         /// Errors: UNKNOWN_GROUP.
@@ -14131,22 +10550,12 @@ pub mod queue_service_client {
             tonic::Response<super::RetryDeadRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.QueueService/RetryDeadRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.QueueService", "RetryDeadRecords"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/RetryDeadRecords";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "RetryDeadRecords");
+            let codec = crate::unary::Codec::decoding::<super::RetryDeadRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -14311,6 +10720,12 @@ pub mod queue_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.QueueService/Work" => {
                     #[allow(non_camel_case_types)]
@@ -14359,276 +10774,46 @@ pub mod queue_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.QueueService/Receive" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::ReceiveRequest>
-                    for ReceiveSvc<T> {
-                        type Response = super::ReceiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReceiveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::receive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::receive(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.QueueService/Settle" => {
-                    #[allow(non_camel_case_types)]
-                    struct SettleSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::SettleRequest>
-                    for SettleSvc<T> {
-                        type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SettleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::settle(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SettleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::settle(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.QueueService/ConfigureQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct ConfigureQueueSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::ConfigureQueueRequest>
-                    for ConfigureQueueSvc<T> {
-                        type Response = super::ConfigureQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ConfigureQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::configure_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ConfigureQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::configure_queue(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.QueueService/DescribeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeQueueSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::DescribeQueueRequest>
-                    for DescribeQueueSvc<T> {
-                        type Response = super::DescribeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::describe_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_queue(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.QueueService/ListDeadRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListDeadRecordsSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::ListDeadRecordsRequest>
-                    for ListDeadRecordsSvc<T> {
-                        type Response = super::ListDeadRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDeadRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::list_dead_records(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListDeadRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_dead_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.QueueService/RetryDeadRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct RetryDeadRecordsSvc<T: QueueService>(pub Arc<T>);
-                    impl<
-                        T: QueueService,
-                    > tonic::server::UnaryService<super::RetryDeadRecordsRequest>
-                    for RetryDeadRecordsSvc<T> {
-                        type Response = super::RetryDeadRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RetryDeadRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as QueueService>::retry_dead_records(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RetryDeadRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::retry_dead_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -14893,22 +11078,12 @@ pub mod delay_service_client {
             tonic::Response<super::DescribeDelaysResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.DelayService/DescribeDelays",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.DelayService", "DescribeDelays"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.DelayService/DescribeDelays";
+            let method = GrpcMethod::new("thalweg.v1.DelayService", "DescribeDelays");
+            let codec = crate::unary::Codec::decoding::<super::DescribeDelaysResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the records that wait for a topic, the next one first. Leaves out those of open transactions. Needs the right
         /// to read the topic.
@@ -14919,24 +11094,12 @@ pub mod delay_service_client {
             tonic::Response<super::ListDelayedRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.DelayService/ListDelayedRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.DelayService", "ListDelayedRecords"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.DelayService/ListDelayedRecords";
+            let method = GrpcMethod::new("thalweg.v1.DelayService", "ListDelayedRecords");
+            let codec = crate::unary::Codec::decoding::<super::ListDelayedRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
         /// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
@@ -14948,24 +11111,12 @@ pub mod delay_service_client {
             tonic::Response<super::CancelDelayedRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.DelayService/CancelDelayedRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.DelayService", "CancelDelayedRecords"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.DelayService/CancelDelayedRecords";
+            let method = GrpcMethod::new("thalweg.v1.DelayService", "CancelDelayedRecords");
+            let codec = crate::unary::Codec::decoding::<super::CancelDelayedRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -15091,143 +11242,33 @@ pub mod delay_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.DelayService/DescribeDelays" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeDelaysSvc<T: DelayService>(pub Arc<T>);
-                    impl<
-                        T: DelayService,
-                    > tonic::server::UnaryService<super::DescribeDelaysRequest>
-                    for DescribeDelaysSvc<T> {
-                        type Response = super::DescribeDelaysResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeDelaysRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayService>::describe_delays(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeDelaysSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_delays(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.DelayService/ListDelayedRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListDelayedRecordsSvc<T: DelayService>(pub Arc<T>);
-                    impl<
-                        T: DelayService,
-                    > tonic::server::UnaryService<super::ListDelayedRecordsRequest>
-                    for ListDelayedRecordsSvc<T> {
-                        type Response = super::ListDelayedRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDelayedRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayService>::list_delayed_records(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListDelayedRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_delayed_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.DelayService/CancelDelayedRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelDelayedRecordsSvc<T: DelayService>(pub Arc<T>);
-                    impl<
-                        T: DelayService,
-                    > tonic::server::UnaryService<super::CancelDelayedRecordsRequest>
-                    for CancelDelayedRecordsSvc<T> {
-                        type Response = super::CancelDelayedRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelDelayedRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as DelayService>::cancel_delayed_records(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelDelayedRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::cancel_delayed_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -15742,22 +11783,12 @@ pub mod transaction_service_client {
             tonic::Response<super::AddOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/AddOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.TransactionService", "AddOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/AddOffsets";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "AddOffsets");
+            let codec = crate::unary::Codec::decoding::<super::AddOffsetsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Commits or aborts the transaction. The result is durable when the call returns. Readers see it shortly
         /// afterwards. A transaction without records and offsets can be committed too. A repeated commit succeeds
@@ -15772,24 +11803,12 @@ pub mod transaction_service_client {
             tonic::Response<super::EndTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/EndTransaction",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.TransactionService", "EndTransaction"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/EndTransaction";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "EndTransaction");
+            let codec = crate::unary::Codec::decoding::<super::EndTransactionResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the transactional ids of the cluster.
         pub async fn list_transactions(
@@ -15799,24 +11818,12 @@ pub mod transaction_service_client {
             tonic::Response<super::ListTransactionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/ListTransactions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.TransactionService", "ListTransactions"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/ListTransactions";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "ListTransactions");
+            let codec = crate::unary::Codec::decoding::<super::ListTransactionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Describes transactional ids, with the partitions of their current transactions.
         pub async fn describe_transactions(
@@ -15826,27 +11833,12 @@ pub mod transaction_service_client {
             tonic::Response<super::DescribeTransactionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/DescribeTransactions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.v1.TransactionService",
-                        "DescribeTransactions",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/DescribeTransactions";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "DescribeTransactions");
+            let codec = crate::unary::Codec::decoding::<super::DescribeTransactionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Aborts the current transaction of another producer, which gets TRANSACTION_ABORTED. Can also end a
         /// transaction that is open in one partition and that the coordinator does not know.
@@ -15857,24 +11849,12 @@ pub mod transaction_service_client {
             tonic::Response<super::AbortTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/AbortTransaction",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.TransactionService", "AbortTransaction"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/AbortTransaction";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "AbortTransaction");
+            let codec = crate::unary::Codec::decoding::<super::AbortTransactionResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Commits or aborts a transaction whose outcome no coordinator knows, in all partitions and groups that have
         /// it open. The brokers report such a transaction as a problem. Partitions without a leader are left out, and
@@ -15887,27 +11867,12 @@ pub mod transaction_service_client {
             tonic::Response<super::ResolveTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/ResolveTransaction",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "thalweg.v1.TransactionService",
-                        "ResolveTransaction",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/ResolveTransaction";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "ResolveTransaction");
+            let codec = crate::unary::Codec::decoding::<super::ResolveTransactionResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Lists the producers that a partition remembers, with the transactions that are open in the partition.
         pub async fn describe_producers(
@@ -15917,24 +11882,12 @@ pub mod transaction_service_client {
             tonic::Response<super::DescribeProducersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.TransactionService/DescribeProducers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.TransactionService", "DescribeProducers"),
-                );
-            self.inner.unary(req, path, codec).await
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.TransactionService/DescribeProducers";
+            let method = GrpcMethod::new("thalweg.v1.TransactionService", "DescribeProducers");
+            let codec = crate::unary::Codec::decoding::<super::DescribeProducersResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
         }
     }
 }
@@ -16108,343 +12061,61 @@ pub mod transaction_service_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/thalweg.v1.TransactionService/AddOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddOffsetsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::AddOffsetsRequest>
-                    for AddOffsetsSvc<T> {
-                        type Response = super::AddOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::add_offsets(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::add_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.TransactionService/EndTransaction" => {
-                    #[allow(non_camel_case_types)]
-                    struct EndTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::EndTransactionRequest>
-                    for EndTransactionSvc<T> {
-                        type Response = super::EndTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EndTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::end_transaction(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EndTransactionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::end_transaction(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.TransactionService/ListTransactions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTransactionsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::ListTransactionsRequest>
-                    for ListTransactionsSvc<T> {
-                        type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTransactionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::list_transactions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTransactionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_transactions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.TransactionService/DescribeTransactions" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeTransactionsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::DescribeTransactionsRequest>
-                    for DescribeTransactionsSvc<T> {
-                        type Response = super::DescribeTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeTransactionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::describe_transactions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeTransactionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_transactions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.TransactionService/AbortTransaction" => {
-                    #[allow(non_camel_case_types)]
-                    struct AbortTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::AbortTransactionRequest>
-                    for AbortTransactionSvc<T> {
-                        type Response = super::AbortTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AbortTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::abort_transaction(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AbortTransactionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::abort_transaction(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.TransactionService/ResolveTransaction" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResolveTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::ResolveTransactionRequest>
-                    for ResolveTransactionSvc<T> {
-                        type Response = super::ResolveTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResolveTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::resolve_transaction(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResolveTransactionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::resolve_transaction(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 "/thalweg.v1.TransactionService/DescribeProducers" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeProducersSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::DescribeProducersRequest>
-                    for DescribeProducersSvc<T> {
-                        type Response = super::DescribeProducersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeProducersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::describe_producers(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeProducersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_producers(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
                 }
                 _ => {
                     Box::pin(async move {
