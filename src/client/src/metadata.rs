@@ -1,8 +1,9 @@
 //! The client's cache of cluster metadata: broker addresses, topics and partition leaders.
 
 use crate::proto;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::follower_reads::follower_in_rack;
 use thalweg_core::topic_changes::KnownTopic;
@@ -273,8 +274,8 @@ impl MetadataCache {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, CacheState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, CacheState> {
+        self.state.lock()
     }
 }
 

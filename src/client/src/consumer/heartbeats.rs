@@ -7,9 +7,10 @@ use crate::net::Purpose;
 use crate::proto;
 use crate::proto::group_service_client::GroupServiceClient;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::group::member::{Event, Loss, Outgoing};
 use thalweg_core::group::state::Partitions;
@@ -113,7 +114,7 @@ impl Shared {
     }
 
     fn status(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock()
     }
 
     /// The epoch that fences commits. `None` while the member is not in the group.

@@ -6,8 +6,9 @@ use super::heartbeats::Shared;
 use super::hooks::OffsetAndMetadata;
 use super::records::ConsumerRecord;
 use super::wire::Identity;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::group::MemberEpoch;
 use thalweg_core::{TopicId, TopicPartition};
 use tokio::sync::oneshot;
@@ -37,6 +38,10 @@ pub struct OffsetCommitter {
     assignment: Assignment,
 }
 
+// Keeps this public type unwind-safe. The locks of `parking_lot` do not implement `RefUnwindSafe`.
+impl std::panic::RefUnwindSafe for OffsetCommitter {}
+impl std::panic::UnwindSafe for OffsetCommitter {}
+
 /// The partitions that the consumer has: the ids of their topics, and the member epochs in which they were
 /// assigned (`None` if the application assigned them).
 #[derive(Debug, Clone, Default)]
@@ -54,8 +59,7 @@ impl Assignment {
     }
 
     fn lock(&self) -> MutexGuard<'_, Assigned> {
-        // A map is valid after every step.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

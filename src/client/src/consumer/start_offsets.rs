@@ -14,9 +14,10 @@ use crate::{ClientError, Isolation, OffsetReset, Start};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, Stream};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use thalweg_core::backoff::Backoff;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
@@ -140,8 +141,8 @@ impl StartOffsets {
 }
 
 impl Source {
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, RunningSearch>> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, RunningSearch>> {
+        self.wanted.lock()
     }
 
     fn is_wanted(&self, at: &TopicPartition, number: u64) -> bool {

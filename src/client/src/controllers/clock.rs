@@ -12,9 +12,10 @@
 //!
 //! So a wrong clock, here or at the controller, can delay a deletion or a delivery, but does not cause an early one.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::delay::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
 use thalweg_core::planted::{Bug, planted};
@@ -130,8 +131,7 @@ impl ClusterClock {
     }
 
     fn jumps(&self) -> MutexGuard<'_, JumpGuard> {
-        // Each step leaves a valid state.
-        self.jumps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jumps.lock()
     }
 
     /// The current time of the machine's clock and the steady time.
@@ -205,7 +205,7 @@ impl ClusterClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     /// A clock that the test sets.
     #[derive(Default)]
@@ -213,7 +213,7 @@ mod tests {
 
     impl Clock for Machine {
         fn now(&self) -> Timestamp {
-            Timestamp(*self.0.lock().unwrap())
+            Timestamp(*self.0.lock())
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
     async fn setting_the_clock_does_not_change_the_steady_time() {
         let (machine, clock) = clock(100 * HOUR);
         tokio::time::advance(Duration::from_secs(60)).await;
-        *machine.0.lock().unwrap() = 900 * HOUR;
+        *machine.0.lock() = 900 * HOUR;
         assert_eq!(
             clock.moment(),
             Moment { wall: Timestamp(900 * HOUR), steady: Timestamp(100 * HOUR + 60_000) }
@@ -261,7 +261,7 @@ mod tests {
     async fn a_clock_that_is_set_before_the_first_comparison_does_not_decide_the_steady_time() {
         for (at_start, then) in [(900, 100), (100, 900), (900, 50)] {
             let (machine, clock) = clock(at_start * HOUR);
-            *machine.0.lock().unwrap() = then * HOUR;
+            *machine.0.lock() = then * HOUR;
             clock.heard(Some(100 * HOUR), Instant::now());
             assert_eq!(clock.steady(), Timestamp(100 * HOUR), "{at_start}, then {then}");
         }

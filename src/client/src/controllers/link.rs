@@ -2,11 +2,14 @@
 //! failure to the next one.
 
 use super::addresses::Addresses;
+use crate::net::{AnyResponse, downcast};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::backoff::Backoff;
@@ -89,7 +92,7 @@ impl Controllers {
     pub fn learn(&self, image: &MetadataImage) {
         if self.addresses.learn(image) {
             let known = self.addresses.all();
-            self.lock_channels().retain(|address, _| known.contains(address));
+            self.channels.lock().retain(|address, _| known.contains(address));
         }
     }
 
@@ -100,7 +103,7 @@ impl Controllers {
 
     fn target(&self) -> Result<Target, ApiError> {
         let address = self.addresses.favourite();
-        let mut channels = self.lock_channels();
+        let mut channels = self.channels.lock();
         let channel = match channels.get(&address) {
             Some(channel) => channel.clone(),
             None => {
@@ -110,11 +113,6 @@ impl Controllers {
             }
         };
         Ok(Target { address, channel })
-    }
-
-    fn lock_channels(&self) -> std::sync::MutexGuard<'_, HashMap<Arc<str>, Channel>> {
-        // The lock can be used after a panic, because the map is consistent at every step.
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A client of the controllers' internal service.
@@ -145,6 +143,25 @@ impl Controllers {
         T: Send + 'static,
         F: Future<Output = Result<T, Status>> + Send,
     {
+        self.call_boxed(repeat, within, boxed(make)).await.map(downcast)
+    }
+
+    /// Returns the retry loop as a boxed future, so that it is compiled only in this crate (ADR 24).
+    fn call_boxed<'a>(
+        &'a self,
+        repeat: Repeat,
+        within: Duration,
+        make: BoxedCall<'a>,
+    ) -> BoxFuture<'a, Result<AnyResponse, ApiError>> {
+        Box::pin(self.retry(repeat, within, make))
+    }
+
+    async fn retry(
+        &self,
+        repeat: Repeat,
+        within: Duration,
+        make: BoxedCall<'_>,
+    ) -> Result<AnyResponse, ApiError> {
         let deadline = Instant::now() + within;
         let mut backoff = self.timing.backoff;
         let mut tried = 0;
@@ -194,6 +211,24 @@ impl fmt::Debug for Controllers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Controllers").field("addresses", &self.addresses).finish_non_exhaustive()
     }
+}
+
+/// A function that makes one attempt of a call. It has no type parameters, so all methods share one copy of
+/// the retry loop.
+type BoxedCall<'a> = Box<dyn Fn(Target) -> BoxFuture<'a, Result<AnyResponse, Status>> + Send + Sync + 'a>;
+
+fn boxed<'a, T, F>(make: impl Fn(Target) -> F + Send + Sync + 'a) -> BoxedCall<'a>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, Status>> + Send + 'a,
+{
+    Box::new(move |target| {
+        let attempt = make(target);
+        Box::pin(async move {
+            let response: AnyResponse = Box::new(attempt.await?);
+            Ok(response)
+        })
+    })
 }
 
 /// A request with a gRPC timeout header, which tells the controller how long the caller waits.

@@ -5,6 +5,8 @@ use crate::client::Client;
 use crate::controllers::was_not_sent;
 use crate::error::{ClientError, describe, transient};
 use crate::trace::Traced;
+use futures_util::future::BoxFuture;
+use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,12 @@ const MIN_ATTEMPT: Duration = Duration::from_secs(1);
 /// a call, and the first broker that is asked may have failed too.
 const QUICK_ATTEMPT: Duration = Duration::from_secs(2);
 
+/// The response of any method.
+pub(crate) type AnyResponse = Box<dyn Any + Send>;
+/// A function that makes one attempt of a call. It has no type parameters, so all methods share one copy of
+/// the retry loop.
+type BoxedCall<'a> = Box<dyn Fn(Traced) -> BoxFuture<'a, Result<AnyResponse, Status>> + Send + Sync + 'a>;
+
 impl Client {
     /// Calls brokers one after the other until one succeeds, one refuses for good, or `request_timeout`
     /// passes. Each broker gets only a share of the time, so a broker that never answers does not use it up.
@@ -29,7 +37,8 @@ impl Client {
         F: Fn(Traced) -> Fut + Send + Sync,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        self.call_within(self.config().request_timeout, call).await
+        let limit = self.config().request_timeout;
+        self.call_each(limit, Duration::MAX, &mut false, boxed(call)).await.map(downcast)
     }
 
     /// Like [`call`](Self::call), with another time limit.
@@ -39,7 +48,7 @@ impl Client {
         F: Fn(Traced) -> Fut + Send + Sync,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        self.call_each(limit, Duration::MAX, &mut false, call).await
+        self.call_each(limit, Duration::MAX, &mut false, boxed(call)).await.map(downcast)
     }
 
     /// Like [`call`](Self::call), for a change that a broker refuses when it is already made. Also returns
@@ -51,7 +60,8 @@ impl Client {
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let mut maybe_applied = false;
-        let result = self.call_each(limit, Duration::MAX, &mut maybe_applied, call).await;
+        let result =
+            self.call_each(limit, Duration::MAX, &mut maybe_applied, boxed(call)).await.map(downcast);
         (result, maybe_applied)
     }
 
@@ -63,22 +73,29 @@ impl Client {
         F: Fn(Traced) -> Fut + Send + Sync,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        self.call_each(self.config().request_timeout, QUICK_ATTEMPT, &mut false, call).await
+        let limit = self.config().request_timeout;
+        self.call_each(limit, QUICK_ATTEMPT, &mut false, boxed(call)).await.map(downcast)
+    }
+
+    /// Returns the retry loop as a boxed future, so that it is compiled only in this crate (ADR 24).
+    fn call_each<'a>(
+        &'a self,
+        limit: Duration,
+        most: Duration,
+        maybe_applied: &'a mut bool,
+        call: BoxedCall<'a>,
+    ) -> BoxFuture<'a, Result<AnyResponse, ClientError>> {
+        Box::pin(self.retry(limit, most, maybe_applied, call))
     }
 
     /// Sets `maybe_applied` when an attempt without an answer may have been carried out.
-    async fn call_each<T, F, Fut>(
+    async fn retry(
         &self,
         limit: Duration,
         most: Duration,
         maybe_applied: &mut bool,
-        call: F,
-    ) -> Result<T, ClientError>
-    where
-        T: Send + 'static,
-        F: Fn(Traced) -> Fut + Send + Sync,
-        Fut: Future<Output = Result<Response<T>, Status>> + Send,
-    {
+        call: BoxedCall<'_>,
+    ) -> Result<AnyResponse, ClientError> {
         let config = self.config();
         let begun = Instant::now();
         let deadline = begun + limit;
@@ -108,7 +125,7 @@ impl Client {
                     }
                 };
                 let status = match outcome {
-                    Ok(answer) => return Ok(answer.into_inner()),
+                    Ok(answer) => return Ok(answer),
                     Err(status) => status,
                 };
                 match ApiError::from_status(&status) {
@@ -152,6 +169,26 @@ impl Client {
             tokio::time::sleep(pause).await;
         }
     }
+}
+
+fn boxed<'a, T, F, Fut>(call: F) -> BoxedCall<'a>
+where
+    T: Send + 'static,
+    F: Fn(Traced) -> Fut + Send + Sync + 'a,
+    Fut: Future<Output = Result<Response<T>, Status>> + Send + 'a,
+{
+    Box::new(move |channel| {
+        let attempt = call(channel);
+        Box::pin(async move {
+            let response: AnyResponse = Box::new(attempt.await?.into_inner());
+            Ok(response)
+        })
+    })
+}
+
+/// Takes a response out of its box. `T` must be the type that the call returns.
+pub(crate) fn downcast<T: 'static>(response: AnyResponse) -> T {
+    *response.downcast().expect("the call returns this type")
 }
 
 /// The share of the remaining time for the next of `endpoints` endpoints.

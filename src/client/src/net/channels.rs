@@ -6,11 +6,12 @@ use super::reach::Reach;
 use crate::{ClientConfig, ConfigError};
 use futures_util::future::{BoxFuture, Either, FutureExt};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
@@ -117,12 +118,12 @@ impl Channels {
 
     /// What the calls to `endpoint` have shown, for all purposes.
     pub(crate) fn reach(&self, endpoint: &Arc<str>) -> Arc<Reach> {
-        let mut all = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.reach.lock();
         Arc::clone(all.entry(Arc::clone(endpoint)).or_default())
     }
 
     fn channel(&self, purpose: Purpose, endpoint: &Arc<str>) -> Result<Channel, ConfigError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some(channel) = open.get(&(purpose, Arc::clone(endpoint))) {
             return Ok(channel.clone());
         }

@@ -5,6 +5,7 @@ mod channels;
 mod reach;
 mod token;
 
+pub(crate) use call::{AnyResponse, downcast};
 pub use channels::{BoxedIo, Connector, Io, TcpConnector};
 pub(crate) use channels::{BrokerChannel, Channels, Purpose};
 pub use token::{Token, TokenError};

@@ -3,8 +3,9 @@
 
 use crate::client::Client;
 use crate::proto::Routing;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,13 +29,13 @@ impl Reach {
     pub(crate) fn note(&self, is_answered: bool) {
         match is_answered {
             true => self.has_answered.store(true, Ordering::Relaxed),
-            false => *self.failed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now()),
+            false => *self.failed_at.lock() = Some(Instant::now()),
         }
     }
 
     /// When the last call failed, if none has ever been answered.
     fn closed_at(&self) -> Option<Instant> {
-        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner).filter(|_| !self.has_answered())
+        self.failed_at.lock().filter(|_| !self.has_answered())
     }
 }
 

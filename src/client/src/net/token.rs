@@ -1,10 +1,11 @@
 //! [`Token`]: tells the brokers who the client is.
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thalweg_core::access::bearer_token;
 use tonic::codegen::http::HeaderValue;
@@ -26,6 +27,9 @@ struct Inner {
     /// The file, and when it was last read.
     file: Option<(PathBuf, Mutex<Instant>)>,
 }
+
+// Keeps the public type `Token` unwind-safe. The locks of `parking_lot` do not implement this trait.
+impl std::panic::RefUnwindSafe for Inner {}
 
 /// The token cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +90,7 @@ impl Token {
 impl Inner {
     fn is_check_due(&self) -> bool {
         let Some((_, checked)) = &self.file else { return false };
-        let mut checked = checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checked = checked.lock();
         let is_due = checked.elapsed() >= CHECK_INTERVAL;
         if is_due {
             *checked = Instant::now();

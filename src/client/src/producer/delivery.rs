@@ -3,11 +3,12 @@
 use super::error::DeliveryError;
 use super::failure_log;
 use super::record::RecordMetadata;
+use parking_lot::{Mutex, MutexGuard};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
@@ -53,6 +54,9 @@ pub(crate) struct BatchState {
     /// How many failures of its records the application has got.
     reported_failures: AtomicU32,
 }
+
+// Keeps the public type `Delivery` unwind-safe. The locks of `parking_lot` do not implement this trait.
+impl std::panic::RefUnwindSafe for BatchState {}
 
 #[derive(Default)]
 struct Waiting {
@@ -189,7 +193,7 @@ impl BatchState {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Waits until every record has an outcome.

@@ -1,7 +1,7 @@
 //! Logs the records that fail while nothing waits for them, with one line in five seconds for the whole process.
 
 use super::error::DeliveryError;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use thalweg_core::TopicName;
 
@@ -15,7 +15,7 @@ struct State {
 
 fn state() -> MutexGuard<'static, State> {
     static STATE: Mutex<State> = Mutex::new(State { last_line: None, failed: None });
-    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+    STATE.lock()
 }
 
 /// Notes failed records.

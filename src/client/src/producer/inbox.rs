@@ -2,7 +2,8 @@
 
 use super::lane::Lane;
 use super::stream_commit::Commit;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// The inbox of one task. A partition is in at most one inbox, and has at most one signal waiting. So both
@@ -96,7 +97,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

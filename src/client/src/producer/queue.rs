@@ -9,9 +9,10 @@ use super::memory::Reserved;
 use super::record::ProducerRecord;
 use super::tracker::Tracked;
 use crate::trace::{BatchContext, SendSpan};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_core::batch::BatchBuilder;
 use thalweg_core::{PartitionId, Timestamp, TopicName};
@@ -109,7 +110,7 @@ impl PartitionQueue {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn is_leaderless(&self) -> bool {

@@ -9,8 +9,9 @@ use super::topics::Topics;
 use super::tracker::{Outcomes, Tracker};
 use super::window::Identity;
 use crate::Client;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -72,11 +73,11 @@ impl Shared {
     }
 
     pub(crate) fn identity(&self) -> Option<Identity> {
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.identity.lock()
     }
 
     pub(crate) fn set_identity(&self, identity: Option<Identity>) {
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner) = identity;
+        *self.identity.lock() = identity;
     }
 
     /// The producer id and epoch for new batches. An error means that nothing may be sent.
@@ -91,7 +92,7 @@ impl Shared {
 
     /// Lets records be sent with this identity. Returns the outcomes of the new transaction.
     pub(crate) fn begin_transaction(&self, identity: Identity) -> Arc<Outcomes> {
-        let _change = self.transaction_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _change = self.transaction_change.lock();
         let outcomes = self.tracker.begin_transaction();
         self.set_identity(Some(identity));
         outcomes
@@ -99,7 +100,7 @@ impl Shared {
 
     /// Lets the held records be sent with this identity.
     pub(crate) fn release_held(&self, identity: Identity) {
-        let change = self.transaction_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let change = self.transaction_change.lock();
         let expected = self.identity().and_then(CommitIdentities::of);
         if expected.is_some_and(|expected| expected.next != identity) {
             // Some of them may have the expected epoch already.
@@ -117,7 +118,7 @@ impl Shared {
         if self.transactional_id.is_none() {
             return false;
         }
-        let _change = self.transaction_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _change = self.transaction_change.lock();
         let is_over = self.identity_to_send().is_err();
         if is_over {
             lanes.for_each(Lane::abandon);

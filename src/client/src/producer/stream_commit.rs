@@ -12,7 +12,8 @@ use super::inbox::Inbox;
 use super::window::Identity;
 use crate::proto::{ProduceStreamAck, ProduceStreamCommit, ProduceStreamRequest};
 use crate::raw::ProduceLink;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use thalweg_core::ProducerEpoch;
 use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
@@ -87,7 +88,7 @@ impl CommitRoute {
     }
 
     fn lock(&self) -> MutexGuard<'_, Weak<Inbox>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

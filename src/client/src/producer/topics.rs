@@ -4,10 +4,11 @@ use super::error::DeliveryError;
 use super::queue::{PartitionQueue, QueueState};
 use crate::TopicMetadata;
 use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
 use rand::Rng;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_core::{PartitionId, TopicId, TopicName};
 
 /// The queues of one topic.
@@ -55,7 +56,7 @@ impl Topics {
     /// has changed, which means that the topic was created again. Fewer partitions with the same id come from
     /// a broker that lags behind.
     pub(crate) fn update(&self, metadata: &TopicMetadata) {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let all = self.all.load_full();
         let known = all.get(&metadata.name);
         for (queue, partition) in

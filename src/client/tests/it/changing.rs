@@ -2,8 +2,9 @@
 //! the call still succeeds.
 
 use crate::server::Server;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::proto::admin_service_server::{AdminService, AdminServiceServer};
 use thalweg_client::proto::cluster_service_server::{ClusterService, ClusterServiceServer};
@@ -40,7 +41,7 @@ fn refused(code: ErrorCode) -> Status {
 impl Fake {
     /// Makes a change. The answer is lost if `lost` is not 0.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> Result<T, ErrorCode>) -> Answer<T> {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         let answer = change(&mut state).map_err(refused)?;
         match state.lost.checked_sub(1) {
             Some(left) => {
@@ -120,7 +121,7 @@ macro_rules! unsupported {
                 &self,
                 request: Request<DescribeTopicsRequest>,
             ) -> Answer<DescribeTopicsResponse> {
-                let (state, name) = (self.0.lock().unwrap(), request.into_inner().names.remove(0));
+                let (state, name) = (self.0.lock(), request.into_inner().names.remove(0));
                 let partitions = *state.topics.get(&name).ok_or_else(|| refused(ErrorCode::UnknownTopic))?;
                 let topic = Some(topic(&name, partitions));
                 let results = vec![DescribeTopicResult { name, topic, error: None }];
@@ -212,7 +213,7 @@ impl ClusterService for Fake {
     type WatchMetadataStream = ReceiverStream<Result<WatchMetadataResponse, Status>>;
 
     async fn describe_cluster(&self, _: Request<DescribeClusterRequest>) -> Answer<DescribeClusterResponse> {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         let brokers = state.brokers.iter().map(|id| Broker { id: *id, ..Default::default() });
         let coordinators = state.coordinators.iter().map(|id| Coordinator { id: *id, ..Default::default() });
         let controllers =
@@ -230,7 +231,7 @@ impl ClusterService for Fake {
     }
 
     async fn metadata(&self, request: Request<MetadataRequest>) -> Answer<MetadataResponse> {
-        let (state, name) = (self.0.lock().unwrap(), request.into_inner().topics.remove(0));
+        let (state, name) = (self.0.lock(), request.into_inner().topics.remove(0));
         let found = state.topics.get(&name).map(|partitions| topic(&name, *partitions));
         let error = || ApiError::new(ErrorCode::UnknownTopic, "no such topic").to_proto();
         let error = found.is_none().then(error);
@@ -251,8 +252,8 @@ fn code<T>(result: Result<T, ClientError>) -> Option<ErrorCode> {
 async fn a_change_with_a_lost_answer_succeeds() {
     let fake = Fake::default();
     let admin = fake.admin().await;
-    let lose = |answers| fake.0.lock().unwrap().lost = answers;
-    *fake.0.lock().unwrap() = State {
+    let lose = |answers| fake.0.lock().lost = answers;
+    *fake.0.lock() = State {
         brokers: vec![1, 2],
         coordinators: vec![7],
         controllers: vec![1, 2, 3],
@@ -275,7 +276,7 @@ async fn a_change_with_a_lost_answer_succeeds() {
     admin.unregister_coordinator(7).await.unwrap();
     lose(1);
     assert_eq!(admin.remove_voter(3).await.unwrap(), [1, 2]);
-    assert_eq!(fake.0.lock().unwrap().lost, 0, "each was lost once");
+    assert_eq!(fake.0.lock().lost, 0, "each was lost once");
 }
 
 #[tokio::test]

@@ -4,9 +4,10 @@ use super::groups::{Groups, Service};
 use super::log::Log;
 use super::transactions::{self, Transactions};
 use crate::server::Server;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::proto::cluster_service_server::{ClusterService, ClusterServiceServer};
 use thalweg_client::proto::consumer_service_server::{ConsumerService, ConsumerServiceServer};
@@ -121,7 +122,7 @@ impl Cluster {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     pub async fn client(&self) -> Client {

@@ -4,8 +4,9 @@ use super::cluster::{Cluster, TOPIC};
 use super::reading::fill;
 use super::rebalancing::ListenerLog;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{
     Chunk, Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError,
@@ -66,15 +67,15 @@ pub struct Seen(Arc<Mutex<BTreeMap<(i32, i64), usize>>>);
 impl Seen {
     pub fn note(&self, record: &ConsumerRecord) {
         let key = (record.partition.get(), record.offset.get());
-        *self.0.lock().unwrap().entry(key).or_default() += 1;
+        *self.0.lock().entry(key).or_default() += 1;
     }
 
     pub fn count(&self) -> usize {
-        self.0.lock().unwrap().len()
+        self.0.lock().len()
     }
 
     pub fn repeated(&self) -> usize {
-        self.0.lock().unwrap().values().filter(|count| **count > 1).count()
+        self.0.lock().values().filter(|count| **count > 1).count()
     }
 }
 
@@ -387,11 +388,11 @@ async fn commits_stay_in_order_and_failures_do_not_move_offsets_back() {
             cluster.groups.lock().commit_faults.push_back(fault);
         }
         let outcomes = Arc::clone(&outcomes);
-        consumer.commit_async(move |outcome| outcomes.lock().unwrap().push(outcome));
+        consumer.commit_async(move |outcome| outcomes.lock().push(outcome));
     }
     cluster.groups.lock().commit_faults.clear();
     consumer.commit().await.unwrap();
-    assert_eq!(outcomes.lock().unwrap().len(), 100, "each gets its result before a later awaited commit");
+    assert_eq!(outcomes.lock().len(), 100, "each gets its result before a later awaited commit");
     {
         let state = cluster.groups.lock();
         assert_eq!(state.committed(), [(0, 100)].into());
@@ -575,7 +576,7 @@ impl ConsumerInterceptor for Interceptor {
     }
 
     fn on_commit(&self, offsets: &[(TopicPartition, OffsetAndMetadata)]) {
-        self.committed.lock().unwrap().extend(offsets.iter().map(|(_, offset)| offset.offset.get()));
+        self.committed.lock().extend(offsets.iter().map(|(_, offset)| offset.offset.get()));
     }
 }
 
@@ -594,7 +595,7 @@ async fn interceptors_see_records_and_commits() {
         assert_eq!((record.key, record.value), (None, Some(format!("0/{offset}"))));
     }
     typed.consumer().commit().await.unwrap();
-    assert_eq!(*interceptor.committed.lock().unwrap(), [5]);
+    assert_eq!(*interceptor.committed.lock(), [5]);
     let mut wrong: TypedConsumer<i64, i64> = {
         typed.close().await.unwrap();
         let bytes = consumer(&cluster, self::config()).await;

@@ -1,8 +1,9 @@
 //! A coordinator for the test cluster. It uses core's own group, and fails as a test asks for.
 
 use super::cluster::TOPIC;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::proto::group_service_server::GroupService;
 use thalweg_client::proto::*;
@@ -80,7 +81,7 @@ fn from_proto(assigned: &AssignedPartitions) -> Partitions {
 
 impl Groups {
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     /// Ends the member's session. Another member takes over, commits `offset` and leaves.

@@ -1,8 +1,9 @@
 //! Tests of the producer, with faults of the leader.
 
 use super::cluster::{Cluster, Fault, TOPIC};
+use parking_lot::Mutex;
 use proptest::prelude::*;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{
     Acks, Client, ClientConfig, ClientError, Compression, Delivery, DeliveryError, Header, OwnedHeader,
@@ -417,7 +418,7 @@ impl ProducerInterceptor for Stamp {
     }
 
     fn on_acknowledgement(&self, outcome: &Result<RecordMetadata, DeliveryError>) {
-        self.0.lock().unwrap().push(outcome.as_ref().unwrap().offset);
+        self.0.lock().push(outcome.as_ref().unwrap().offset);
     }
 }
 
@@ -435,7 +436,7 @@ async fn interceptors_see_records_and_outcomes() {
     let record = ProducerRecord::new(TOPIC).value(b"called").headers(&headers);
     producer.send_with(record, |outcome| told.send(outcome.unwrap().offset).unwrap()).await.unwrap();
     assert_eq!(asked.await.unwrap(), Offset(1));
-    assert_eq!(*stamp.0.lock().unwrap(), [Offset(0), Offset(1)]);
+    assert_eq!(*stamp.0.lock(), [Offset(0), Offset(1)]);
     assert_eq!(cluster.lock().logs[0].values(), [b"seen typed".to_vec(), b"seen called".to_vec()]);
 }
 

@@ -4,8 +4,9 @@ use super::cluster::{Cluster, TOPIC};
 use super::consuming::{LONG, Seen, at, config, consumer, next};
 use super::reading::fill;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{ConsumerError, Rebalance, RebalanceListener};
 use thalweg_core::{ErrorCode, Offset, TopicPartition};
@@ -24,15 +25,15 @@ fn numbers(partitions: &[TopicPartition]) -> Vec<i32> {
 
 impl ListenerLog {
     pub fn all(&self, what: &str) -> Vec<i32> {
-        let log = self.log.lock().unwrap();
+        let log = self.log.lock();
         log.iter().filter(|(said, _)| *said == what).flat_map(|(_, which)| which.clone()).collect()
     }
 }
 
 impl RebalanceListener for ListenerLog {
     fn on_assigned(&self, rebalance: &mut Rebalance<'_>) {
-        self.log.lock().unwrap().push(("assigned", numbers(rebalance.partitions())));
-        if let Some(offset) = *self.seek.lock().unwrap() {
+        self.log.lock().push(("assigned", numbers(rebalance.partitions())));
+        if let Some(offset) = *self.seek.lock() {
             for at in rebalance.partitions().to_vec() {
                 rebalance.seek(&at, Offset(offset));
             }
@@ -40,8 +41,8 @@ impl RebalanceListener for ListenerLog {
     }
 
     fn on_revoked(&self, rebalance: &mut Rebalance<'_>) {
-        self.log.lock().unwrap().push(("revoked", numbers(rebalance.partitions())));
-        if let Some(offset) = *self.commit.lock().unwrap() {
+        self.log.lock().push(("revoked", numbers(rebalance.partitions())));
+        if let Some(offset) = *self.commit.lock() {
             for at in rebalance.partitions().to_vec() {
                 rebalance.commit(&at, Offset(offset).into());
             }
@@ -49,7 +50,7 @@ impl RebalanceListener for ListenerLog {
     }
 
     fn on_lost(&self, partitions: &[TopicPartition]) {
-        self.log.lock().unwrap().push(("lost", numbers(partitions)));
+        self.log.lock().push(("lost", numbers(partitions)));
     }
 }
 
@@ -154,8 +155,8 @@ async fn a_listener_can_seek_and_commit() {
     let cluster = Cluster::start(1).await;
     fill(&cluster, 1, 50).await;
     let listener = Arc::new(ListenerLog::default());
-    *listener.seek.lock().unwrap() = Some(33);
-    *listener.commit.lock().unwrap() = Some(17);
+    *listener.seek.lock() = Some(33);
+    *listener.commit.lock() = Some(17);
     let mut config = config();
     config.listener = Some(Arc::clone(&listener) as Arc<dyn RebalanceListener>);
     let mut consumer = consumer(&cluster, config).await;
@@ -164,7 +165,7 @@ async fn a_listener_can_seek_and_commit() {
     assert_eq!(listener.all("revoked"), [0]);
     assert_eq!(cluster.groups.lock().commits, [(0, 34), (0, 17)]);
     assert!(matches!(consumer.next().await, Err(ConsumerError::NotSubscribed)));
-    *listener.seek.lock().unwrap() = None;
+    *listener.seek.lock() = None;
     consumer.subscribe([TOPIC]).unwrap();
     assert_eq!(next(&mut consumer).await.offset, Offset(17));
     consumer.close().await.unwrap();

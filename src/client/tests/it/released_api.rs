@@ -1,10 +1,11 @@
 //! Code as users of the first release wrote it. It must compile with every later version.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{
-    Acks, Client, ClientConfig, ConsumerConfig, Header, NewTopic, OffsetReset, ProducerConfig,
-    ProducerRecord, ReaderConfig, Start,
+    Acks, Client, ClientConfig, ConsumerConfig, Delivery, Header, NewTopic, OffsetCommitter, OffsetReset,
+    ProducerConfig, ProducerRecord, ReaderConfig, Start, Token,
 };
 use thalweg_core::{PartitionId, Timestamp};
 
@@ -64,4 +65,12 @@ fn code_written_against_the_first_release_compiles() {
     // Its future can also be moved between threads.
     fn assert_send(_: impl Send) {}
     assert_send(async { use_the_first_release(String::new(), Arc::default()).await.is_ok() });
+}
+
+#[test]
+fn types_with_locks_stay_unwind_safe() {
+    fn assert_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
+    assert_unwind_safe::<Delivery>();
+    assert_unwind_safe::<OffsetCommitter>();
+    assert_unwind_safe::<Token>();
 }

@@ -1,9 +1,10 @@
 //! Networks with faults: one that a test can cut, and brokers that never answer.
 
+use parking_lot::Mutex;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use thalweg_client::{BoxedIo, Connector};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
@@ -21,14 +22,14 @@ struct Connections {
 impl Wire {
     /// Closes all connections and lets none open.
     pub fn cut(&self) {
-        let mut connections = self.0.lock().unwrap();
+        let mut connections = self.0.lock();
         connections.cut = true;
         connections.open.drain(..).for_each(|connection| connection.abort());
     }
 
     /// Lets connections open again.
     pub fn mend(&self) {
-        self.0.lock().unwrap().cut = false;
+        self.0.lock().cut = false;
     }
 }
 
@@ -38,7 +39,7 @@ impl Connector for Wire {
         Box::pin(async move {
             let mut stream = TcpStream::connect(endpoint).await?;
             let (near, mut far) = tokio::io::duplex(1 << 16);
-            let mut connections = wire.0.lock().unwrap();
+            let mut connections = wire.0.lock();
             if connections.cut {
                 return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "the wire is cut"));
             }
