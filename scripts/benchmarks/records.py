@@ -9,7 +9,7 @@ import servers
 
 from .common import Settings, Table
 
-CASES_FILE = Path(__file__).resolve().parents[2] / "src/cli/src/commands/bench/suite/cases.toml"
+CASES_FILE = Path(__file__).resolve().parents[2] / "src/cli/records/src/bench/suite/cases.toml"
 STANDARD = tomllib.loads(CASES_FILE.read_text()).values()
 # The number of records that each case for readers needs.
 STORED = {case["name"]: case["stored_records"] for case in STANDARD if "stored_records" in case}

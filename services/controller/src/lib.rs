@@ -54,6 +54,7 @@ use coordinator_heartbeats::CoordinatorHeartbeats;
 use disk::Disk;
 use duties::Duties;
 use duties::internal_topics::{InternalTopic, TopicsOnDemand};
+use futures_util::future::BoxFuture;
 use metrics::ControllerSource;
 use peers::Peers;
 use quorum::Quorum;
@@ -106,7 +107,16 @@ impl Controller {
     }
 
     /// Like [`Controller::start`], but with a given network and disk. Ignores `config.listen`.
-    pub async fn start_with(
+    pub fn start_with(
+        config: ControllerConfig,
+        seams: ControllerSeams,
+        shutdown: Shutdown,
+    ) -> BoxFuture<'static, Result<Controller, StartError>> {
+        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        Box::pin(Controller::start_inner(config, seams, shutdown))
+    }
+
+    async fn start_inner(
         config: ControllerConfig,
         seams: ControllerSeams,
         shutdown: Shutdown,

@@ -16,6 +16,7 @@ use crate::membership::{Heartbeats, Identity, Membership, register};
 use crate::metrics::CoordinatorSource;
 use crate::node::Node;
 use crate::seams::CoordinatorSeams;
+use futures_util::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -64,7 +65,16 @@ impl Coordinator {
     ///
     /// `shutdown` stops the coordinator cleanly: its shards move to others first. Dropping everything
     /// simulates a crash.
-    pub async fn start_with(
+    pub fn start_with(
+        config: CoordinatorConfig,
+        seams: CoordinatorSeams,
+        shutdown: Shutdown,
+    ) -> BoxFuture<'static, Result<CoordinatorHandle, StartError>> {
+        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        Box::pin(Coordinator::start_inner(config, seams, shutdown))
+    }
+
+    async fn start_inner(
         config: CoordinatorConfig,
         seams: CoordinatorSeams,
         shutdown: Shutdown,

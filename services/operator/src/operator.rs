@@ -7,6 +7,7 @@ use crate::metrics::Metrics;
 use crate::ownership::{self, OfCluster};
 use crate::thalweg::{Connect, SdkConnect};
 use crate::{cluster, topic, user};
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -89,7 +90,12 @@ impl fmt::Debug for Kubernetes {
 impl Kubernetes {
     /// Connects with a kubeconfig file. Without one, uses KUBECONFIG, `~/.kube/config`, or the service
     /// account of the pod.
-    pub async fn find(kubeconfig: Option<&Path>) -> Result<Kubernetes, OperatorError> {
+    pub fn find(kubeconfig: Option<&Path>) -> BoxFuture<'_, Result<Kubernetes, OperatorError>> {
+        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        Box::pin(Kubernetes::find_inner(kubeconfig))
+    }
+
+    async fn find_inner(kubeconfig: Option<&Path>) -> Result<Kubernetes, OperatorError> {
         let failed = |error: &dyn fmt::Display| OperatorError::NoKubernetes(error.to_string());
         let config = match kubeconfig {
             Some(file) => {
@@ -161,7 +167,12 @@ impl<C: Connect> Operator<C> {
     }
 
     /// Runs until the shutdown.
-    pub async fn run(self, shutdown: Shutdown) -> Result<(), OperatorError> {
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), OperatorError>> {
+        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        Box::pin(self.run_inner(shutdown))
+    }
+
+    async fn run_inner(self, shutdown: Shutdown) -> Result<(), OperatorError> {
         let Some(lease) = self.config.lease.clone() else {
             return self.act(shutdown, Shutdown::new()).await;
         };

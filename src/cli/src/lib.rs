@@ -1,41 +1,26 @@
 //! The `thalweg` program. Every service and every user command is a subcommand.
 //!
-//! This is a library so that tests can build the same program under another name.
+//! This crate is compiled last, so it only starts the servers and calls the commands in the crates beside it
+//! (ADR 24). It is a library so that tests can build the same program under another name.
 #![forbid(unsafe_code)]
 
-mod args;
-mod callers_span;
 mod commands;
-mod connect;
-mod error;
-mod format;
-mod global;
-mod ignored_flags;
-mod leader;
-mod lines;
-mod logins;
-mod output;
-mod profiles;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
 mod released;
-mod settings;
-mod signals;
-mod time;
-mod values;
 
-use args::records::start_flags;
-use args::{Cli, Command};
 use clap::FromArgMatches;
-use error::CliError;
-use settings::ParseError;
 use std::process::ExitCode;
+use thalweg_cli_admin as admin;
+use thalweg_cli_args::records::start_flags;
+use thalweg_cli_common::CommandFuture;
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_parser::settings::{self, ParseError};
+use thalweg_cli_parser::{Cli, Command, completions, ignored_flags, with_tip};
+use thalweg_cli_records as records;
 use thalweg_runtime::Telemetry;
 use thalweg_runtime::telemetry::ServiceInfo;
-
-/// Whether this is the quickly compiled build of `cargo run`, and not that of `--release`.
-const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -45,7 +30,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 pub fn main() -> ExitCode {
     let matches = match settings::parse(std::env::args_os()) {
         Ok(matches) => matches,
-        Err(ParseError::Usage(error)) => args::with_tip(error).exit(),
+        Err(ParseError::Usage(error)) => with_tip(error).exit(),
         Err(ParseError::File(error)) => return error.report(),
     };
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -82,41 +67,38 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Dev(args) => commands::serve::dev(&global, *args).await,
         Command::Controller(args) => commands::serve::controller(&global, args).await,
         Command::Broker(mut args) => match args.command.take() {
-            Some(command) => commands::broker::run(&global, command).await,
+            Some(command) => admin::broker(&global, command).await,
             None => commands::serve::broker(&global, *args).await,
         },
         Command::Coordinator(args) => commands::serve::coordinator(&global, args).await,
         Command::Operator(args) => commands::serve::operator(&global, args).await,
-        Command::Topic(args) => commands::topic::run(&global, args).await,
-        Command::Produce(args) => traced("thalweg-produce", commands::produce::run(&global, args)).await,
-        Command::Consume(args) => traced("thalweg-consume", commands::consume::run(&global, *args)).await,
-        Command::Queue(args) => commands::queue::run(&global, args).await,
-        Command::Delayed(args) => commands::delayed::run(&global, args).await,
-        Command::Schema(args) => commands::schema::run(&global, args).await,
-        Command::Group(args) => commands::group::run(&global, args).await,
-        Command::Transaction(args) => commands::transaction::run(&global, args).await,
-        Command::Log(args) => commands::log::run(&global, args),
-        Command::Cluster(args) => commands::cluster::run(&global, args).await,
-        Command::Health(args) => commands::health::run(&global, args).await,
-        Command::Bench(args) => traced("thalweg-bench", commands::bench::run(&global, args)).await,
-        Command::Cert(args) => commands::cert::run(&global, args.command),
-        Command::Profile(args) => commands::profile::run(&global, args),
-        Command::Token(args) => commands::access::token(&global, args).await,
-        Command::User(args) => commands::user::run(&global, args).await,
-        Command::Login(args) => commands::user::login(&global, args).await,
-        Command::Logout => commands::user::logout(&global).await,
-        Command::Acl(args) => commands::access::acl(&global, args).await,
-        Command::Role(args) => commands::access::role(&global, args).await,
-        Command::Quota(args) => commands::access::quota(&global, args).await,
-        Command::Completions(args) => commands::completions::run(&args),
+        Command::Topic(args) => admin::topic(&global, args).await,
+        Command::Produce(args) => traced("thalweg-produce", records::produce(&global, args)).await,
+        Command::Consume(args) => traced("thalweg-consume", records::consume(&global, *args)).await,
+        Command::Queue(args) => admin::queue(&global, args).await,
+        Command::Delayed(args) => admin::delayed(&global, args).await,
+        Command::Schema(args) => admin::schema(&global, args).await,
+        Command::Group(args) => admin::group(&global, args).await,
+        Command::Transaction(args) => admin::transaction(&global, args).await,
+        Command::Log(args) => records::log(&global, args),
+        Command::Cluster(args) => admin::cluster(&global, args).await,
+        Command::Health(args) => admin::health(&global, args).await,
+        Command::Bench(args) => traced("thalweg-bench", records::bench(&global, args)).await,
+        Command::Cert(args) => admin::cert(&global, args.command),
+        Command::Profile(args) => admin::profile(&global, args),
+        Command::Token(args) => admin::token(&global, args).await,
+        Command::User(args) => admin::user(&global, args).await,
+        Command::Login(args) => admin::login(&global, args).await,
+        Command::Logout => admin::logout(&global).await,
+        Command::Acl(args) => admin::acl(&global, args).await,
+        Command::Role(args) => admin::role(&global, args).await,
+        Command::Quota(args) => admin::quota(&global, args).await,
+        Command::Completions(args) => completions::run(&args),
     }
 }
 
 /// Runs a command and exports its spans, if the environment configures an exporter.
-async fn traced(
-    service: &'static str,
-    command: impl Future<Output = Result<(), CliError>>,
-) -> Result<(), CliError> {
+async fn traced(service: &'static str, command: CommandFuture<'_>) -> Result<(), CliError> {
     let telemetry = Telemetry::of_command(ServiceInfo { service, version: env!("CARGO_PKG_VERSION") });
     let result = command.await;
     telemetry.end().await;

@@ -3,10 +3,10 @@
 //! The tests below fail if a page is out of date. `THALWEG_WRITE_DOCS=1 cargo test -p thalweg reference`
 //! writes the pages.
 
-use crate::args::Cli;
-use crate::global::TLS_FILES;
 use clap::{Arg, Command, CommandFactory};
 use std::fmt::Write;
+use thalweg_cli_common::global::TLS_FILES;
+use thalweg_cli_parser::Cli;
 use thalweg_core::config::CATALOGUE;
 use thalweg_runtime::observe::{Family, PROCESS_FAMILIES, reference};
 

@@ -4,11 +4,11 @@
 //! `tests/released/names.txt` lists them. Lines are only ever added: `THALWEG_WRITE_DOCS=1 cargo test -p
 //! thalweg reference` adds the new names.
 
-use crate::args::Cli;
 use clap::{Command, CommandFactory};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
+use thalweg_cli_parser::Cli;
 use thalweg_core::config::CATALOGUE;
 use thalweg_runtime::observe::{Family, PROCESS_FAMILIES};
 use thalweg_runtime::telemetry::settings::Settings;

@@ -11,6 +11,7 @@ use crate::Kubernetes;
 use crate::cluster::{ordinals, set_view};
 use crate::context::{FIELD_MANAGER, api_code};
 use crate::thalweg::ClusterView;
+use futures_util::future::BoxFuture;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, Patch, PatchParams};
@@ -84,10 +85,19 @@ impl From<kube::Error> for PrepareError {
 
 /// Prepares the namespace of `kubernetes` for a release. Changes nothing if it refuses. `describe` asks the
 /// running cluster for its state, and is awaited only if brokers would be removed.
-pub async fn prepare(
+pub fn prepare<'a>(
+    kubernetes: &'a Kubernetes,
+    release: &'a Release,
+    describe: BoxFuture<'a, Result<ClusterView, String>>,
+) -> BoxFuture<'a, Result<(), PrepareError>> {
+    // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+    Box::pin(prepare_inner(kubernetes, release, describe))
+}
+
+async fn prepare_inner(
     kubernetes: &Kubernetes,
     release: &Release,
-    describe: impl Future<Output = Result<ClusterView, String>>,
+    describe: BoxFuture<'_, Result<ClusterView, String>>,
 ) -> Result<(), PrepareError> {
     let client = &kubernetes.client;
     let sets: Api<StatefulSet> = Api::default_namespaced(client.clone());

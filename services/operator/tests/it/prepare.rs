@@ -21,7 +21,9 @@ async fn run(api: &FakeApi, changes: Value) -> Result<(), String> {
     let brokers = vec![BrokerView { id: 4, replicas: 2, ..BrokerView::default() }];
     let describe = async { Ok(ClusterView { brokers, ..ClusterView::default() }) };
     let release = serde_json::from_value(release).unwrap();
-    prepare(&Kubernetes::through(client(api)), &release, describe).await.map_err(|error| error.to_string())
+    prepare(&Kubernetes::through(client(api)), &release, Box::pin(describe))
+        .await
+        .map_err(|error| error.to_string())
 }
 
 fn file(api: &FakeApi, secret: &str, key: &str) -> String {

@@ -13,16 +13,16 @@ pub use coordinator::run as coordinator;
 pub use dev::run as dev;
 pub use operator::run as operator;
 
-use crate::args::{AccessArgs, ServerArgs, TlsMode};
-use crate::error::CliError;
-use crate::global::{OutputFormat, TlsFileArgs};
-use crate::output::print_line;
 use std::fmt::Display;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use thalweg_broker::StartError as BrokerStart;
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{OutputFormat, TlsFileArgs};
+use thalweg_cli_common::output::print_line;
+use thalweg_cli_parser::{AccessArgs, ServerArgs, TlsMode};
 use thalweg_controller::StartError as ControllerStart;
 use thalweg_coordinator::StartError as CoordinatorStart;
 use thalweg_runtime::config::HostPort;
@@ -66,7 +66,7 @@ impl Process {
         let about = ServiceInfo { service, version: env!("CARGO_PKG_VERSION") };
         let (telemetry, log) = Telemetry::of_server(about, format, level, &metrics)
             .map_err(|error| CliError::usage(format_args!("--log-level {level:?}: {error}")))?;
-        if crate::IS_UNOPTIMISED {
+        if thalweg_cli_common::IS_UNOPTIMISED {
             tracing::warn!(
                 "this build is not optimised; for production and benchmarks, build with --release"
             );

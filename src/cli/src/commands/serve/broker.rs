@@ -1,9 +1,6 @@
 //! `thalweg broker` as a server.
 
 use super::{Callers, Process, broker_start_error, check_address, require_advertise, resolve};
-use crate::args::BrokerArgs;
-use crate::error::CliError;
-use crate::global::Global;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +8,9 @@ use thalweg_broker::KafkaConfig;
 use thalweg_broker::{
     Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, StoreConfig, WallClock,
 };
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
+use thalweg_cli_parser::BrokerArgs;
 use thalweg_core::{BrokerId, ClusterId};
 use thalweg_log::storage::OsStorage;
 

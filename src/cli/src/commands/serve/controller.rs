@@ -4,9 +4,9 @@ use super::{
     Callers, Process, check_address, controller_start_error, ready, require_advertise, resolve,
     warn_without_tls,
 };
-use crate::args::ControllerArgs;
-use crate::error::CliError;
-use crate::global::Global;
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
+use thalweg_cli_parser::ControllerArgs;
 use thalweg_controller::{Controller, ControllerConfig};
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::{ClusterId, NodeId};

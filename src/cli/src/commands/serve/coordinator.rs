@@ -3,10 +3,10 @@
 use super::{
     Callers, Process, check_address, coordinator_start_error, require_advertise, resolve, warn_without_tls,
 };
-use crate::args::CoordinatorArgs;
-use crate::error::CliError;
-use crate::global::Global;
 use std::time::Duration;
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
+use thalweg_cli_parser::CoordinatorArgs;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorError, StartError};
 use thalweg_core::{ClusterId, CoordinatorId};
 

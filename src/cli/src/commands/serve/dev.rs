@@ -5,9 +5,6 @@ use super::{
     Callers, Process, broker_start_error, check_address, controller_start_error, coordinator_start_error,
     print_status, resolve,
 };
-use crate::args::DevArgs;
-use crate::error::CliError;
-use crate::global::Global;
 use futures_util::future::try_join_all;
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -16,6 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, HttpConfig, KafkaConfig, WallClock};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
+use thalweg_cli_parser::DevArgs;
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
 use thalweg_core::metadata::Endpoint;
@@ -490,13 +490,13 @@ fn next_commands(endpoints: &[SocketAddr], files: FileFlags<'_>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Cli;
     use clap::Parser;
+    use thalweg_cli_parser::Cli;
 
     fn counts(folder: &Path, flags: &[&str]) -> Result<(u16, u16), String> {
         let folder = folder.to_str().unwrap();
         let cli = Cli::try_parse_from([&["thalweg", "dev", "--data-dir", folder], flags].concat()).unwrap();
-        let crate::args::Command::Dev(args) = cli.command else { panic!("not dev") };
+        let thalweg_cli_parser::Command::Dev(args) = cli.command else { panic!("not dev") };
         let counts = Counts::of(&args).map_err(|error| error.to_string())?;
         counts.save(&args.data_dir).unwrap();
         Ok((counts.brokers, counts.controllers))

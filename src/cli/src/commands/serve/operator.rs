@@ -1,13 +1,13 @@
 //! `thalweg operator`.
 
 use super::{Process, ready};
-use crate::args::{OperatorArgs, OperatorCommand, TlsMode};
-use crate::connect::connect;
-use crate::error::CliError;
-use crate::global::{Global, OutputFormat, TlsFileArgs};
-use crate::output::{print_json, print_line};
 use serde_json::json;
 use std::time::Duration;
+use thalweg_cli_common::connect::connect;
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{Global, OutputFormat, TlsFileArgs};
+use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_parser::{OperatorArgs, OperatorCommand, TlsMode};
 use thalweg_client::Tls;
 use thalweg_operator::prepare::prepare;
 use thalweg_operator::thalweg::cluster_view;
@@ -97,7 +97,7 @@ async fn prepare_release(global: &Global, release: &str) -> Result<(), CliError>
         let client = connect(global).await.map_err(|error| error.to_string())?;
         client.admin().describe_cluster().await.map(cluster_view).map_err(|error| error.to_string())
     };
-    prepare(&kubernetes, &release, describe).await.map_err(|error| {
+    prepare(&kubernetes, &release, Box::pin(describe)).await.map_err(|error| {
         CliError::failed(error)
             .with_hint("after a refused rollback, Helm accepts upgrades again once you roll back to the revision that is deployed")
     })?;

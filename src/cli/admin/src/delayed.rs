@@ -1,0 +1,134 @@
+//! `thalweg delayed`: counts, lists and cancels delayed records.
+
+use serde_json::{Value, json};
+use thalweg_cli_args::delays::{DelayedArgs, DelayedCommand};
+use thalweg_cli_common::connect::{connect, refused};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{Global, OutputFormat};
+use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_client::{Admin, Client, proto};
+use thalweg_json::{delayed_json, delays_json};
+
+/// The most records of one page.
+const PAGE: usize = 1_000;
+/// The most characters of a key or a value in a table.
+const SHOWN: usize = 60;
+
+/// Runs a subcommand.
+pub async fn run(global: &Global, args: DelayedArgs) -> Result<(), CliError> {
+    let client = connect(global).await?;
+    match args.command {
+        DelayedCommand::Describe { topic } => describe(global, &client, topic.as_deref()).await,
+        DelayedCommand::List { topic, id, partition, limit } => {
+            let request = proto::ListDelayedRecordsRequest {
+                topic,
+                partition,
+                id: id.unwrap_or_default(),
+                ..Default::default()
+            };
+            list(global, &client.admin(), request, if limit == 0 { usize::MAX } else { limit }).await
+        }
+        DelayedCommand::Cancel { topic, ids, all, undeliverable } => {
+            let request =
+                proto::CancelDelayedRecordsRequest { topic, ids, all, undeliverable, partition: None };
+            let counts = client
+                .admin()
+                .cancel_delayed_records(&request)
+                .await
+                .map_err(|error| refused(error, Some(&request.topic)))?;
+            let proto::CancelDelayedRecordsResponse { cancelled, too_late } = counts;
+            match (global.output, cancelled, too_late) {
+                (OutputFormat::Json, ..) => {
+                    print_json(&json!({"cancelled": cancelled, "too_late": too_late}))
+                }
+                (_, 0, 0) => print_line("cancelled: 0; no such record waits"),
+                (_, _, 0) => print_line(&format!("cancelled: {cancelled}")),
+                _ => print_line(&format!("cancelled: {cancelled}; already being delivered: {too_late}")),
+            }
+        }
+    }
+}
+
+async fn describe(global: &Global, client: &Client, topic: Option<&str>) -> Result<(), CliError> {
+    let mut topics = client.admin().describe_delays(topic).await.map_err(|error| refused(error, topic))?;
+    if let Some(name) = topic.filter(|_| topics.is_empty()) {
+        client.metadata(name).await.map_err(|error| refused(error, topic))?;
+        topics.push(proto::TopicDelays { topic: name.to_owned(), ..Default::default() });
+    }
+    if global.output == OutputFormat::Json {
+        return print_json(&Value::from_iter(topics.iter().map(delays_json)));
+    }
+    let mut rows =
+        vec![["TOPIC", "WAITING", "BYTES", "NEXT", "LATE", "UNDELIVERABLE"].map(str::to_owned).to_vec()];
+    rows.extend(topics.into_iter().map(|one| {
+        let (next, late) =
+            (one.next_due_ms.map_or("-".to_owned(), time), format!("{:.1}s", one.lateness_ms as f64 / 1e3));
+        vec![
+            one.topic,
+            one.records.to_string(),
+            one.bytes.to_string(),
+            next,
+            late,
+            one.undeliverable_records.to_string(),
+        ]
+    }));
+    print_lines(table(&rows))
+}
+
+/// Prints a table for each page, or one line of JSON for each record.
+async fn list(
+    global: &Global,
+    admin: &Admin,
+    mut request: proto::ListDelayedRecordsRequest,
+    mut left: usize,
+) -> Result<(), CliError> {
+    let mut rows = vec![["DUE", "ID", "PARTITION", "KEY", "VALUE"].map(str::to_owned).to_vec()];
+    loop {
+        request.limit = left.min(PAGE) as u32;
+        let page = admin
+            .list_delayed_records(&request)
+            .await
+            .map_err(|error| refused(error, Some(&request.topic)))?;
+        match global.output {
+            OutputFormat::Json => {
+                print_lines(page.records.iter().map(|record| delayed_json(record).to_string()))?
+            }
+            OutputFormat::Text => {
+                rows.extend(page.records.iter().map(row));
+                print_lines(table(&std::mem::take(&mut rows)))?;
+            }
+        }
+        (request.page_token, left) = (page.next_page_token, left - page.records.len().min(left));
+        if request.page_token.is_empty() {
+            return Ok(());
+        }
+        if left == 0 {
+            eprintln!("more records wait; --limit 0 shows all");
+            return Ok(());
+        }
+    }
+}
+
+fn row(delayed: &proto::DelayedRecord) -> Vec<String> {
+    let shown = |bytes: Option<&[u8]>| {
+        let Some(text) = bytes.map(String::from_utf8_lossy) else { return "-".to_owned() };
+        let start = String::from_iter(text.chars().take(SHOWN)).replace(char::is_control, " ");
+        if text.chars().nth(SHOWN).is_some() { start + "..." } else { start }
+    };
+    let (key, value) = delayed
+        .record
+        .as_ref()
+        .map_or((None, None), |record| (record.key.as_deref(), record.value.as_deref()));
+    let due = time(delayed.due_ms) + if delayed.undeliverable { " (undeliverable)" } else { "" };
+    vec![
+        due,
+        delayed.id.replace(char::is_control, " "),
+        delayed.partition.to_string(),
+        shown(key),
+        shown(value),
+    ]
+}
+
+fn time(millis: i64) -> String {
+    jiff::Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| format!("{time:.3}"))
+}

@@ -1,0 +1,77 @@
+//! `thalweg queue`: work on queues, and manage them.
+
+mod describe;
+
+use super::group::offsets;
+use serde_json::json;
+use thalweg_cli_args::queues::{ConfigureArgs, QueueArgs, QueueCommand};
+use thalweg_cli_common::connect::{connect, refused};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{Global, OutputFormat};
+use thalweg_cli_common::hints::queue_error;
+use thalweg_cli_common::output::{print_json, print_line, print_lines};
+use thalweg_client::{Admin, proto};
+use thalweg_core::ErrorCode;
+use thalweg_core::queue::settings;
+
+/// Runs a subcommand.
+pub async fn run(global: &Global, args: QueueArgs) -> Result<(), CliError> {
+    let client = connect(global).await?;
+    let admin = client.admin();
+    match args.command {
+        QueueCommand::Work(args) => thalweg_cli_records::work(global, &client, args).await,
+        QueueCommand::List => describe::list(global, &admin).await,
+        QueueCommand::Describe { queue } => describe::describe(global, &admin, &queue).await,
+        QueueCommand::Configure(args) => configure(global, &admin, args).await,
+        QueueCommand::Dead { queue, topic } => {
+            thalweg_cli_records::list_dead(global, &admin, queue, topic).await
+        }
+        QueueCommand::Retry(args) => thalweg_cli_records::retry_dead(global, &client, args).await,
+        QueueCommand::Reset(args) => offsets::reset(global, &admin, args, proto::GroupKind::Queue).await,
+        QueueCommand::Delete { queues } => delete(global, &admin, &queues).await,
+    }
+}
+
+async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Result<(), CliError> {
+    let flags = [
+        (settings::LOCK_DURATION, args.lock),
+        (settings::MAX_DELIVERIES, args.deliveries),
+        (settings::FIRST_PAUSE, args.pause),
+        (settings::LONGEST_PAUSE, args.max_pause),
+        (settings::START, args.start),
+        (settings::ISOLATION, args.isolation),
+        (settings::DEAD_LETTER_TOPIC, args.dead_letter_topic.clone()),
+        (settings::ORDER_BY_KEY, args.order_by_key),
+    ];
+    let set = Vec::from_iter(
+        flags.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(args.configs),
+    );
+    let names = Vec::from_iter(set.iter().map(|(name, _)| name).chain(&args.unset));
+    if let Some(name) = names.iter().find(|name| names.iter().filter(|other| other == name).count() > 1) {
+        return Err(CliError::usage(format!("the setting {name} is given twice")));
+    }
+    let all =
+        admin.configure_queue(&args.queue, set, &args.unset).await.map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopic) => refused(error, args.dead_letter_topic.as_deref()),
+            _ => queue_error(error, &args.queue),
+        })?;
+    match global.output {
+        OutputFormat::Text => print_lines(describe::settings_table(&all)),
+        OutputFormat::Json => {
+            print_json(&json!({"queue": args.queue, "settings": describe::settings_json(&all)}))
+        }
+    }
+}
+
+async fn delete(global: &Global, admin: &Admin, queues: &[String]) -> Result<(), CliError> {
+    for queue in queues {
+        // The call for the deletion would delete a consumer group too.
+        admin.describe_queue(queue).await.map_err(|error| queue_error(error, queue))?;
+        admin.delete_group(queue).await.map_err(|error| queue_error(error, queue))?;
+        match global.output {
+            OutputFormat::Text => print_line(&format!("deleted queue {queue}"))?,
+            OutputFormat::Json => print_json(&json!({"queue": queue, "deleted": true}))?,
+        }
+    }
+    Ok(())
+}

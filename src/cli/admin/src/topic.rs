@@ -1,0 +1,427 @@
+//! `thalweg topic`.
+
+mod moves;
+mod trim;
+mod usage;
+
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+use thalweg_cli_args::{TopicArgs, TopicCommand};
+use thalweg_cli_common::connect::{connect, refused};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{Global, OutputFormat};
+use thalweg_cli_common::leader::change;
+use thalweg_cli_common::output::{comma, print_json, print_line, print_lines};
+use thalweg_client::{Admin, ClientError, NewTopic, PartitionOffsets, proto};
+use thalweg_core::config::{expand_unit, with_unit};
+use thalweg_core::{ErrorCode, PartitionId};
+
+/// The most partitions in one request for offsets.
+const MAX_OFFSETS_REQUEST: usize = 10_000;
+
+/// Time limit of `topic describe` for offsets and sizes.
+const OFFSETS_LIMIT: Duration = Duration::from_secs(2);
+
+/// Runs a subcommand.
+pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
+    let admin = connect(global).await?.admin();
+    match args.command {
+        TopicCommand::Create { names, partitions, replication_factor, configs, if_not_exists } => {
+            let mut created = Vec::new();
+            let mut failures = Failures::new(names.len());
+            for name in names {
+                let topic = NewTopic {
+                    name: name.clone(),
+                    partitions,
+                    replication_factor,
+                    configs: plain_numbers(&configs),
+                };
+                let create = async {
+                    match admin.create_topic(topic).await {
+                        Err(error)
+                            if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) =>
+                        {
+                            let found = admin.describe_topics(std::slice::from_ref(&name)).await?;
+                            Ok((found, format!("topic {name} exists already")))
+                        }
+                        Err(error) => Err(error),
+                        Ok(topic) => {
+                            let text = created_text(&topic, &configs);
+                            Ok((vec![topic], text))
+                        }
+                    }
+                };
+                let (topics, text) = match change(&admin, create, |error| refused(error, Some(&name))).await {
+                    Ok(done) => done,
+                    Err(error) => {
+                        failures.add(error)?;
+                        continue;
+                    }
+                };
+                if global.output == OutputFormat::Text {
+                    print_line(&text)?;
+                }
+                created.extend(topics.iter().map(topic_json));
+            }
+            failures.result("created")?;
+            match global.output {
+                OutputFormat::Text => Ok(()),
+                OutputFormat::Json => print_one_or_all(created),
+            }
+        }
+        TopicCommand::List { search, unhealthy } => {
+            let request = proto::ListTopicsRequest {
+                name_contains: search.unwrap_or_default(),
+                only_unhealthy: unhealthy,
+                include_internal: unhealthy,
+                ..Default::default()
+            };
+            list(global, &admin, request).await
+        }
+        TopicCommand::Usage { names } => usage::run(global, &admin, &names).await,
+        TopicCommand::Describe { names, all_configs: false } => describe(global, &admin, &names).await,
+        TopicCommand::Describe { names, all_configs: true } => match names.as_slice() {
+            [] => configs(global, &admin, "").await,
+            [name] => configs(global, &admin, name).await,
+            _ => Err(CliError::usage("--all-configs describes one topic at a time")),
+        },
+        TopicCommand::Alter { name, configs, delete_configs, partitions } => {
+            if configs.is_empty() && delete_configs.is_empty() && partitions.is_none() {
+                return Err(CliError::usage(
+                    "nothing to change: set --config, --delete-config or --partitions",
+                ));
+            }
+            let refuse = |error| refused(error, Some(&name));
+            if !configs.is_empty() || !delete_configs.is_empty() {
+                let altered = admin.alter_configs(&name, plain_numbers(&configs), delete_configs);
+                change(&admin, altered, refuse).await?;
+            }
+            if let Some(total) = partitions {
+                change(&admin, admin.create_partitions(&name, total), refuse).await?;
+            }
+            match global.output {
+                OutputFormat::Text => {
+                    let topics = admin.describe_topics(std::slice::from_ref(&name)).await.map_err(refuse)?;
+                    let settings =
+                        topics.first().map(|topic| settings_text(topic, &configs)).unwrap_or_default();
+                    print_line(&format!("altered topic {name}{settings}"))
+                }
+                OutputFormat::Json => describe(global, &admin, &[name]).await,
+            }
+        }
+        TopicCommand::Delete { names } => {
+            let mut deleted = Vec::new();
+            let mut failures = Failures::new(names.len());
+            for name in names {
+                let refuse = |error: ClientError| match error.code() {
+                    Some(ErrorCode::UnknownTopic) => {
+                        CliError::failed(error).with_hint("list the topics: thalweg topic list")
+                    }
+                    _ => refused(error, Some(&name)),
+                };
+                if let Err(error) = change(&admin, admin.delete_topic(&name), refuse).await {
+                    failures.add(error)?;
+                    continue;
+                }
+                if global.output == OutputFormat::Text {
+                    print_line(&format!("deleted topic {name}"))?;
+                }
+                deleted.push(json!({"name": name, "deleted": true}));
+            }
+            failures.result("deleted")?;
+            match global.output {
+                OutputFormat::Text => Ok(()),
+                OutputFormat::Json => print_one_or_all(deleted),
+            }
+        }
+        TopicCommand::Trim(args) => trim::run(global, &admin, args).await,
+        TopicCommand::Copy(args) => thalweg_cli_records::copy(global, args).await,
+        TopicCommand::Reassign { name, partitions, replicas, cancel, wait } => {
+            let asked = moves::Reassign { name, partitions, replicas, cancel, wait };
+            moves::reassign(global, &admin, asked).await
+        }
+        TopicCommand::ElectLeaders { name, partitions, unclean } => {
+            moves::elect(global, &admin, name, partitions, unclean).await
+        }
+    }
+}
+
+/// The errors of a command that takes several names: one error does not prevent the others.
+struct Failures {
+    names: usize,
+    failed: usize,
+}
+
+impl Failures {
+    fn new(names: usize) -> Failures {
+        Failures { names, failed: 0 }
+    }
+
+    /// Prints the error, or returns it if the command has only one name.
+    fn add(&mut self, error: CliError) -> Result<(), CliError> {
+        if self.names == 1 {
+            return Err(error);
+        }
+        self.failed += 1;
+        error.report();
+        Ok(())
+    }
+
+    fn result(self, done: &str) -> Result<(), CliError> {
+        match self.failed {
+            0 => Ok(()),
+            failed => {
+                Err(CliError::failed(format_args!("{failed} of {} topics were not {done}", self.names)))
+            }
+        }
+    }
+}
+
+/// Prints the result of a command that takes several names: an object for one name, a list for more.
+fn print_one_or_all(mut results: Vec<Value>) -> Result<(), CliError> {
+    match results.len() {
+        1 => print_json(&results.remove(0)),
+        _ => print_json(&Value::Array(results)),
+    }
+}
+
+fn created_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
+    let count = topic.partitions.len();
+    let plural = if count == 1 { "" } else { "s" };
+    format!("created topic {} with {count} partition{plural}{}", topic.name, settings_text(topic, typed))
+}
+
+/// The settings as the cluster stores them. Controllers of an older version know no units.
+fn plain_numbers(typed: &[(String, String)]) -> BTreeMap<String, String> {
+    typed.iter().map(|(key, text)| (key.clone(), expand_unit(key, text))).collect()
+}
+
+/// The settings that the cluster stores in another form than the user typed, for example `retention.ms=7d`,
+/// each on a line of its own.
+fn settings_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
+    let stored = |key: &String| topic.configs.get(key);
+    let converted =
+        typed.iter().filter_map(|(key, text)| Some((key, stored(key).filter(|value| *value != text)?)));
+    converted.map(|(key, value)| format!("\n  {key}={}", with_unit(key, value))).collect()
+}
+
+async fn list(global: &Global, admin: &Admin, request: proto::ListTopicsRequest) -> Result<(), CliError> {
+    let topics = admin.list_matching_topics(request).await.map_err(|error| refused(error, None))?;
+    match global.output {
+        OutputFormat::Text => print_lines(topics.iter().map(|topic| &topic.name)),
+        OutputFormat::Json => {
+            let topics: Vec<Value> = topics
+                .iter()
+                .map(|topic| {
+                    json!({
+                        "name": topic.name,
+                        "topic_id": topic.topic_id,
+                        "partitions": topic.partition_count,
+                        "replication_factor": topic.replication_factor,
+                        "internal": topic.internal,
+                    })
+                })
+                .collect();
+            print_json(&Value::Array(topics))
+        }
+    }
+}
+
+/// Describes these topics. Without names, describes all topics.
+async fn describe(global: &Global, admin: &Admin, names: &[String]) -> Result<(), CliError> {
+    let only = match names {
+        [name] => Some(name.as_str()),
+        _ => None,
+    };
+    let topics = admin.describe_topics(names).await.map_err(|error| refused(error, only))?;
+    // Without a leader's answer, the description is useful too.
+    let offsets = tokio::time::timeout(OFFSETS_LIMIT, offsets(admin, &topics)).await.unwrap_or_default();
+    let missing =
+        topics.iter().map(|topic| topic.partitions.len()).sum::<usize>().saturating_sub(offsets.len());
+    if missing > 0 {
+        eprintln!("note: no leader has told the offsets and sizes of {missing} of the partitions");
+    }
+    match global.output {
+        OutputFormat::Text => print_lines(topics.iter().map(|topic| topic_text(topic, &offsets))),
+        OutputFormat::Json => print_json(&match only {
+            Some(_) => topics.first().map_or(Value::Null, |topic| with_offsets(topic_json(topic), &offsets)),
+            None => topics.iter().map(|topic| with_offsets(topic_json(topic), &offsets)).collect(),
+        }),
+    }
+}
+
+/// Offsets and sizes of partitions, by topic and partition.
+type Offsets = BTreeMap<(String, i32), PartitionOffsets>;
+
+/// Asks the leaders for the offsets and sizes of all partitions. Partitions without a leader are left out.
+async fn offsets(admin: &Admin, topics: &[proto::Topic]) -> Offsets {
+    let partitions = topics.iter().flat_map(|topic| {
+        let of_topic = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
+        of_topic.map(|partition| (topic.name.clone(), PartitionId(partition.partition)))
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let mut found = Offsets::new();
+    for some in partitions.chunks(MAX_OFFSETS_REQUEST) {
+        for offsets in admin.partition_offsets(some).await.unwrap_or_default() {
+            found.insert((offsets.topic.clone(), offsets.partition.get()), offsets);
+        }
+    }
+    found
+}
+
+fn with_offsets(mut topic: Value, offsets: &Offsets) -> Value {
+    let name = topic["name"].as_str().unwrap_or_default().to_owned();
+    for partition in topic["partitions"].as_array_mut().into_iter().flatten() {
+        let index = partition["partition"].as_i64().and_then(|index| i32::try_from(index).ok()).unwrap_or(-1);
+        if let Some(found) = offsets.get(&(name.clone(), index)) {
+            partition["log_start_offset"] = json!(found.log_start.get());
+            partition["high_watermark"] = json!(found.high_watermark.get());
+            partition["log_bytes"] = json!(found.log_bytes);
+        }
+    }
+    topic
+}
+
+async fn configs(global: &Global, admin: &Admin, name: &str) -> Result<(), CliError> {
+    let configs = admin.describe_configs(name).await.map_err(|error| refused(error, Some(name)))?;
+    match global.output {
+        OutputFormat::Text => configs.iter().try_for_each(|config| {
+            let origin = if config.is_overridden {
+                format!("default {}", config.default_value)
+            } else {
+                "default".to_owned()
+            };
+            print_line(&format!("{}={} ({origin})\n    {}", config.name, config.value, config.documentation))
+        }),
+        OutputFormat::Json => {
+            let configs: Vec<Value> = configs
+                .iter()
+                .map(|config| {
+                    json!({
+                        "name": config.name,
+                        "value": config.value,
+                        "default": config.default_value,
+                        "overridden": config.is_overridden,
+                        "unit": config.unit,
+                        "documentation": config.documentation,
+                    })
+                })
+                .collect();
+            print_json(&Value::Array(configs))
+        }
+    }
+}
+
+/// Formats a topic like Kafka's `kafka-topics.sh --describe`.
+fn topic_text(topic: &proto::Topic, offsets: &Offsets) -> String {
+    let configs: Vec<String> = topic.configs.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let mut text = format!(
+        "Topic: {}\tPartitionCount: {}\tReplicationFactor: {}\tConfigs: {}",
+        topic.name,
+        topic.partitions.len(),
+        topic.replication_factor,
+        configs.join(",")
+    );
+    for partition in &topic.partitions {
+        let leader =
+            if partition.leader_id < 0 { "none".to_owned() } else { partition.leader_id.to_string() };
+        let written = write!(
+            text,
+            "\n\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}",
+            topic.name,
+            partition.partition,
+            comma(&partition.replicas),
+            comma(&partition.isr)
+        );
+        written.expect("writing to a String cannot fail");
+        for (name, brokers) in [
+            ("Elr", &partition.eligible_leader_replicas),
+            ("Adding", &partition.adding_replicas),
+            ("Removing", &partition.removing_replicas),
+        ] {
+            if !brokers.is_empty() {
+                text.push_str(&format!("\t{name}: {}", comma(brokers)));
+            }
+        }
+        if let Some(found) = offsets.get(&(topic.name.clone(), partition.partition)) {
+            text.push_str(&format!("\tOffsets: {}-{}", found.log_start, found.high_watermark));
+            if let Some(bytes) = found.log_bytes {
+                text.push_str(&format!("\tBytes: {bytes}"));
+            }
+        }
+    }
+    text
+}
+
+fn topic_json(topic: &proto::Topic) -> Value {
+    let partitions: Vec<Value> = topic
+        .partitions
+        .iter()
+        .map(|partition| {
+            json!({
+                "partition": partition.partition,
+                "leader": partition.leader_id,
+                "leader_epoch": partition.leader_epoch,
+                "replicas": partition.replicas,
+                "isr": partition.isr,
+                "eligible_leader_replicas": partition.eligible_leader_replicas,
+                "adding_replicas": partition.adding_replicas,
+                "removing_replicas": partition.removing_replicas,
+            })
+        })
+        .collect();
+    json!({
+        "name": topic.name,
+        "topic_id": topic.topic_id,
+        "replication_factor": topic.replication_factor,
+        "internal": topic.internal,
+        "configs": topic.configs,
+        "partitions": partitions,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thalweg_core::Offset;
+
+    #[test]
+    fn describe_prints_kafkas_format() {
+        let partition = |partition| proto::Partition {
+            partition,
+            leader_id: 0,
+            replicas: vec![0, 1],
+            isr: vec![0],
+            ..Default::default()
+        };
+        let moving = proto::Partition {
+            eligible_leader_replicas: vec![1],
+            adding_replicas: vec![2, 3],
+            removing_replicas: vec![0],
+            ..partition(1)
+        };
+        let topic = proto::Topic {
+            name: "first".into(),
+            partitions: vec![partition(0), moving],
+            replication_factor: 1,
+            configs: [("segment.bytes".into(), "1073741824".into())].into(),
+            ..Default::default()
+        };
+        let known = PartitionOffsets {
+            topic: "first".into(),
+            partition: PartitionId(0),
+            log_start: Offset(5),
+            high_watermark: Offset(12),
+            log_bytes: Some(900),
+        };
+        let offsets = Offsets::from([(("first".to_owned(), 0), known)]);
+        assert_eq!(
+            topic_text(&topic, &offsets),
+            "Topic: first\tPartitionCount: 2\tReplicationFactor: 1\tConfigs: segment.bytes=1073741824\n\
+             \tTopic: first\tPartition: 0\tLeader: 0\tReplicas: 0,1\tIsr: 0\tOffsets: 5-12\tBytes: 900\n\
+             \tTopic: first\tPartition: 1\tLeader: 0\tReplicas: 0,1\tIsr: 0\tElr: 1\tAdding: 2,3\tRemoving: 0"
+        );
+    }
+}

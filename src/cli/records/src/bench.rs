@@ -1,0 +1,85 @@
+//! `thalweg bench`: measures a cluster from the client side, and compares it with the limits of the machine.
+
+mod fetch;
+mod group;
+mod latency;
+mod limits;
+mod produce;
+mod report;
+mod scale;
+mod suite;
+mod unary;
+
+use thalweg_cli_args::bench::{BenchArgs, BenchCommand, Common, Until};
+use thalweg_cli_common::connect::{connect, refused};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
+use thalweg_client::{Client, NewTopic};
+
+/// Runs `thalweg bench`.
+pub async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
+    if thalweg_cli_common::IS_UNOPTIMISED {
+        eprintln!("warning: this build is not optimised, so its figures are too low; build with --release");
+    }
+    match args.command {
+        BenchCommand::Produce(args) => produce::run(&connect(global).await?, &args).await?.print(global),
+        BenchCommand::Fetch(args) => fetch::run(&connect(global).await?, &args).await?.print(global),
+        BenchCommand::Latency(args) => latency::run(&connect(global).await?, &args).await?.print(global),
+        BenchCommand::Unary(args) => unary::run(global, &connect(global).await?, &args).await?.print(global),
+        BenchCommand::Group(args) => group::run(global, &args).await,
+        BenchCommand::Transactions(args) => suite::transactions::run(global, &args).await,
+        BenchCommand::Scale(args) => scale::run(global, &args).await,
+        BenchCommand::Limits(args) => limits::run(global, &args),
+        BenchCommand::Suite(args) => suite::run(global, &args).await,
+    }
+}
+
+/// The topic of a benchmark. A topic that the benchmark has created is deleted at the end.
+pub struct BenchTopic {
+    client: Client,
+    /// Name of the topic.
+    pub name: String,
+    /// Number of partitions.
+    pub partitions: u32,
+    made: bool,
+}
+
+impl BenchTopic {
+    /// Opens the topic of `--topic`, or creates a new one.
+    pub async fn open(client: &Client, common: &Common) -> Result<BenchTopic, CliError> {
+        if let Some(name) = &common.topic {
+            let metadata = client.metadata(name).await.map_err(|error| refused(error, Some(name)))?;
+            let partitions = metadata.partitions.len() as u32;
+            return Ok(BenchTopic { client: client.clone(), name: name.clone(), partitions, made: false });
+        }
+        let mut configs = std::collections::BTreeMap::new();
+        for config in &common.configs {
+            let (key, value) =
+                config.split_once('=').ok_or_else(|| CliError::usage("--config needs KEY=VALUE"))?;
+            configs.insert(key.to_owned(), value.to_owned());
+        }
+        let since_epoch =
+            std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        let name = format!("bench-{}-{}", std::process::id(), since_epoch.as_micros());
+        let topic = NewTopic {
+            name: name.clone(),
+            partitions: Some(common.partitions),
+            replication_factor: Some(common.replication_factor),
+            configs,
+        };
+        let topic = client.admin().create_topic(topic).await.map_err(|error| refused(error, Some(&name)))?;
+        Ok(BenchTopic { client: client.clone(), name, partitions: topic.partitions.len() as u32, made: true })
+    }
+
+    /// Deletes the topic if this benchmark has created it.
+    pub async fn close(self) -> Result<(), CliError> {
+        if self.made {
+            self.client
+                .admin()
+                .delete_topic(&self.name)
+                .await
+                .map_err(|error| refused(error, Some(&self.name)))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,48 @@
+//! `consume --group --until-end`: finds out whether the group has read what existed at the start.
+
+use super::ends::end_of;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thalweg_cli_common::error::CliError;
+use thalweg_client::{Client, Consumer, Isolation};
+use thalweg_core::{Offset, TopicName, TopicPartition};
+
+/// Time limit of a request for committed offsets. Reading waits for it.
+const COMMITTED_LIMIT: Duration = Duration::from_secs(1);
+
+/// The partitions that the group has not read to their ends yet, with the ends at the start of the command.
+pub struct GroupEnds(BTreeMap<TopicPartition, Offset>);
+
+impl GroupEnds {
+    /// The ends of all partitions of `topics`, as they are now.
+    pub async fn of(client: &Client, topics: &[String], isolation: Isolation) -> Result<GroupEnds, CliError> {
+        let mut ends = BTreeMap::new();
+        for topic in topics {
+            let metadata = client.metadata(topic).await.map_err(CliError::failed)?;
+            let name = TopicName::new(topic).map_err(CliError::failed)?;
+            for partition in metadata.partitions.iter().map(|known| known.partition) {
+                let end = end_of(client, topic, partition, isolation).await?;
+                if end > Offset::ZERO {
+                    ends.insert(TopicPartition::new(name.clone(), partition), end);
+                }
+            }
+        }
+        Ok(GroupEnds(ends))
+    }
+
+    /// Whether the group has read all partitions to their ends. This member's positions count for its own
+    /// partitions. For those of other members, the committed offsets count. The consumer is not changed; a
+    /// shared reference to it could not move between threads.
+    pub async fn are_reached(&mut self, consumer: &mut Consumer) -> bool {
+        self.0.retain(|at, end| consumer.position(at).is_none_or(|position| position < *end));
+        let own = consumer.assignment();
+        let others: Vec<_> = self.0.keys().filter(|at| !own.contains(at)).cloned().collect();
+        if !others.is_empty() {
+            // After an error, the next call asks again.
+            let committed = tokio::time::timeout(COMMITTED_LIMIT, consumer.committed(&others)).await;
+            let committed = committed.ok().and_then(Result::ok).unwrap_or_default();
+            self.0.retain(|at, end| committed.get(at).is_none_or(|committed| committed.offset < *end));
+        }
+        self.0.is_empty()
+    }
+}

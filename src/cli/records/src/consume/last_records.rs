@@ -1,0 +1,109 @@
+//! Finds the last records of partitions for `--tail`. Not every offset has a record: the ends of transactions
+//! take offsets too, and compaction removes records.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use thalweg_client::{Client, Isolation, PartitionReader, ReadError, ReaderConfig, Start};
+use thalweg_core::batch::RecordView;
+use thalweg_core::{Offset, PartitionId};
+use tokio::time::Instant;
+
+use thalweg_cli_common::connect::refused;
+use thalweg_cli_common::error::CliError;
+
+/// How much further back each attempt looks than the one before.
+const WIDER: i64 = 4;
+/// How long to wait for data. Then the records that were found so far count.
+const READ_LIMIT: Duration = Duration::from_secs(10);
+/// How often to check whether the reader has passed the end without a record.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Moves the partitions of a topic that `reader` reads to their last `count` records.
+pub async fn start_there(
+    client: &Client,
+    reader: &mut PartitionReader,
+    topic: &str,
+    count: u32,
+    isolation: Isolation,
+) -> Result<(), CliError> {
+    let metadata = client.metadata(topic).await.map_err(|error| refused(error, Some(topic)))?;
+    let read = metadata.partitions.iter().map(|known| known.partition);
+    let read = read.filter(|partition| reader.position(topic, *partition).is_some());
+    let partitions: Vec<_> = read.map(|partition| (topic.to_owned(), partition)).collect();
+    let found = client.admin().partition_offsets(&partitions).await;
+    let found = found.map_err(|error| refused(error, Some(topic)))?;
+    if found.len() < partitions.len() {
+        let missing = partitions.len() - found.len();
+        eprintln!(
+            "warning: the last records of {missing} partitions of {topic} are left out: no leader answers"
+        );
+    }
+    for offsets in found {
+        let end = client.admin().offset_with(topic, offsets.partition, Start::Latest, isolation).await;
+        let end = end.map_err(|error| refused(error, Some(topic)))?;
+        let mut search = Search { client, topic, partition: offsets.partition, isolation, end, count };
+        let start = search.run(offsets.log_start).await?;
+        reader.seek(topic, offsets.partition, Start::Offset(start)).await.map_err(CliError::failed)?;
+    }
+    Ok(())
+}
+
+/// A search for the last records before `end` in one partition.
+struct Search<'a> {
+    client: &'a Client,
+    topic: &'a str,
+    partition: PartitionId,
+    isolation: Isolation,
+    end: Offset,
+    count: u32,
+}
+
+impl Search<'_> {
+    /// The offset of the first of the last `count` records. Looks back further as long as there are too few.
+    async fn run(&mut self, log_start: Offset) -> Result<Offset, CliError> {
+        let mut span = i64::from(self.count);
+        loop {
+            let from = self.end.advance(-span).max(log_start);
+            if from >= self.end {
+                return Ok(self.end);
+            }
+            let last = self.last_from(from).await?;
+            if last.len() == self.count as usize || from == log_start {
+                return Ok(last.front().copied().unwrap_or(self.end));
+            }
+            span = span.saturating_mul(WIDER);
+        }
+    }
+
+    /// The offsets of the last records between `from` and the end, at most `count`.
+    async fn last_from(&self, from: Offset) -> Result<VecDeque<Offset>, CliError> {
+        let config = ReaderConfig::default().isolation(self.isolation);
+        let mut reader =
+            self.client.reader(config).await.map_err(|error| refused(error, Some(self.topic)))?;
+        reader.assign(self.topic, self.partition, Start::Offset(from)).await.map_err(CliError::failed)?;
+        let (mut last, mut scratch) = (VecDeque::new(), Vec::new());
+        let mut heard = Instant::now();
+        while reader.position(self.topic, self.partition).is_some_and(|position| position < self.end) {
+            let chunk = match tokio::time::timeout(CHECK_INTERVAL, reader.next()).await {
+                Ok(Ok(chunk)) => chunk,
+                // The records were deleted meanwhile. The caller's reader handles that.
+                Ok(Err(ReadError::OffsetOutOfRange { .. })) => break,
+                Ok(Err(error)) => return Err(CliError::failed(error)),
+                Err(_) if heard.elapsed() < READ_LIMIT => continue,
+                Err(_) => break,
+            };
+            heard = Instant::now();
+            let each = |record: RecordView<'_>| {
+                if record.offset < self.end {
+                    if last.len() == self.count as usize {
+                        last.pop_front();
+                    }
+                    last.push_back(record.offset);
+                }
+            };
+            chunk.for_each_record(&mut scratch, each).map_err(CliError::failed)?;
+        }
+        Ok(last)
+    }
+}

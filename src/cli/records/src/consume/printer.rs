@@ -1,0 +1,219 @@
+//! Prints records.
+
+use super::decoder::Decoder;
+use super::offsets;
+use serde_json::json;
+use std::io::{self, BufWriter, Write};
+use std::time::{Duration, Instant};
+use thalweg_cli_args::records::{ConsumeArgs, Formatter, IsolationArg};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::format::Format;
+use thalweg_cli_common::global::{Global, OutputFormat};
+use thalweg_client::proto::DecodedRecord;
+use thalweg_client::{Admin, Chunk, Client};
+use thalweg_core::Offset;
+use thalweg_core::batch::RecordView;
+use thalweg_filter::Filter;
+use thalweg_json::{decoded_line, record_json};
+use tokio::task::block_in_place;
+
+/// Size of the output buffer in bytes, which is the size of a pipe. The buffer is flushed earlier if no
+/// record is ready.
+const BUFFER: usize = 64 * 1024;
+
+/// Whether to print more records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Next {
+    /// More records are wanted.
+    More,
+    /// `--max-records` is reached.
+    Stop,
+}
+
+enum Style {
+    Value,
+    Json,
+    Format(Format),
+    Offsets(OutputFormat),
+}
+
+/// Prints records to standard output, up to `--max-records`.
+pub struct Printer {
+    out: BufWriter<io::Stdout>,
+    style: Style,
+    filter: Filter,
+    /// Set with `--decode`.
+    decodes_with: Option<Admin>,
+    left: Option<u64>,
+    printed: u64,
+    /// Whether to warn at the first record of a transaction. JSON output may be written to a topic again.
+    warns_of_transactions: bool,
+}
+
+impl Printer {
+    /// Creates a printer from the arguments.
+    pub fn new(global: &Global, args: &ConsumeArgs, client: &Client) -> Printer {
+        let style = match (args.formatter, &args.format, global.output) {
+            (Some(Formatter::Offsets), _, output) => Style::Offsets(output),
+            (None, Some(format), _) => Style::Format(format.clone()),
+            (None, None, OutputFormat::Json) => Style::Json,
+            (None, None, OutputFormat::Text) => Style::Value,
+        };
+        Printer {
+            warns_of_transactions: matches!(
+                (&style, args.isolation),
+                (Style::Json, IsolationArg::ReadUncommitted)
+            ),
+            out: BufWriter::with_capacity(BUFFER, io::stdout()),
+            style,
+            filter: args.filter.clone().unwrap_or_default(),
+            decodes_with: args.decode.then(|| client.admin()),
+            left: args.max_records,
+            printed: 0,
+        }
+    }
+
+    /// Returns whether more records are wanted.
+    pub fn next(&self) -> Next {
+        if self.left == Some(0) { Next::Stop } else { Next::More }
+    }
+
+    /// Prints and counts a record, if it matches the filter.
+    fn record(
+        &mut self,
+        chunk: &Chunk,
+        record: &RecordView<'_>,
+        decoded: Option<&DecodedRecord>,
+    ) -> Result<Next, CliError> {
+        let json = decoded.map(DecodedRecord::json).unwrap_or_default();
+        if !self.filter.matches_decoded((record.key, record.value), json, || record.headers.iter()) {
+            return Ok(self.next());
+        }
+        self.write(&chunk.topic, chunk.partition.get(), record, decoded).map_err(CliError::output)?;
+        self.printed += 1;
+        if let Some(left) = &mut self.left {
+            *left = left.saturating_sub(1);
+        }
+        Ok(self.next())
+    }
+
+    /// Fails if fewer records than `--min-records` were printed.
+    pub fn check_count(&self, args: &ConsumeArgs) -> Result<(), CliError> {
+        match args.min_records {
+            Some(wanted) if self.printed < wanted => {
+                Err(CliError::failed(format_args!("{} records were printed, not {wanted}", self.printed)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`chunk_until`](Self::chunk_until), for all records of the chunk.
+    pub fn chunk(
+        &mut self,
+        chunk: &Chunk,
+        scratch: &mut Vec<u8>,
+        most: Duration,
+    ) -> Result<(Offset, Next), CliError> {
+        self.chunk_until(chunk, scratch, Offset(i64::MAX), most)
+    }
+
+    /// Prints the records of a chunk below offset `end`. Stops at `--max-records`, or after about `most`,
+    /// because the reader of the output may be slow. Returns the offset at which to continue. After the
+    /// chunk's last record, this offset is also past the markers and aborted records that follow.
+    pub fn chunk_until(
+        &mut self,
+        chunk: &Chunk,
+        scratch: &mut Vec<u8>,
+        end: Offset,
+        most: Duration,
+    ) -> Result<(Offset, Next), CliError> {
+        if self.warns_of_transactions {
+            let batches = chunk.batches().map_while(Result::ok);
+            let mut wanted = batches.take_while(|batch| batch.header.base_offset < end);
+            if wanted.any(|batch| batch.header.attributes.is_transactional()) {
+                self.warns_of_transactions = false;
+                eprintln!(
+                    "warning: the output has records of transactions, which may be aborted or open. They all count if \
+                     you produce them again; to leave those out, add --isolation read_committed"
+                );
+            }
+        }
+        // `block_in_place` lets heartbeats continue, even on one processor.
+        block_in_place(|| {
+            let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());
+            let (mut records, admin, mut ahead) =
+                (chunk.records(scratch), self.decodes_with.clone(), Vec::new());
+            let mut decoder = admin.as_ref().map(|admin| Decoder::new(admin, chunk.records(&mut ahead)));
+            while let Some(record) = records.next_record() {
+                let record = record.map_err(CliError::failed)?;
+                if record.offset >= end {
+                    break;
+                }
+                let behind = record.offset.advance(1);
+                let decoded = decoder.as_mut().map(Decoder::next).transpose()?.flatten();
+                if self.record(chunk, &record, decoded.as_ref())? == Next::Stop {
+                    let is_last = records.next_record().is_none();
+                    return Ok((if is_last { chunk.next_offset } else { behind }, Next::Stop));
+                }
+                // Only a flush can take long: check the time after a flush.
+                let before = std::mem::replace(&mut gathered, self.out.buffer().len());
+                if gathered <= before && begun.elapsed() >= most {
+                    return Ok((behind, Next::More));
+                }
+            }
+            Ok((chunk.next_offset, Next::More))
+        })
+    }
+
+    /// Writes all buffered output.
+    pub fn flush(&mut self) -> Result<(), CliError> {
+        block_in_place(|| self.out.flush()).map_err(CliError::output)
+    }
+
+    fn write(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        record: &RecordView<'_>,
+        decoded: Option<&DecodedRecord>,
+    ) -> io::Result<()> {
+        let [key, value] =
+            decoded.map(DecodedRecord::json).unwrap_or_default().map(|json| json.map(str::as_bytes));
+        let shown = RecordView { key: key.or(record.key), value: value.or(record.value), ..*record };
+        if let Some(decoded) = decoded {
+            let key = decoded.key.as_ref().filter(|_| matches!(self.style, Style::Format(_)));
+            let value = decoded.value.as_ref().filter(|_| !matches!(self.style, Style::Json));
+            for (part, data) in [("key", key), ("value", value)] {
+                if let Some(data) = data.filter(|data| !data.problem.is_empty()) {
+                    let (offset, why) = (record.offset, data.problem.replace(char::is_control, " "));
+                    eprintln!(
+                        "warning: the {part} of {topic}/{partition}@{offset} is printed as bytes: {why}"
+                    );
+                }
+            }
+        }
+        match &self.style {
+            Style::Value => {
+                self.out.write_all(shown.value.unwrap_or_default())?;
+                self.out.write_all(b"\n")
+            }
+            Style::Json => {
+                let mut value = record_json(partition, record);
+                value["topic"] = json!(topic);
+                match decoded {
+                    Some(decoded) => self.out.write_all(decoded_line(value, decoded).as_bytes())?,
+                    None => serde_json::to_writer(&mut self.out, &value)?,
+                }
+                self.out.write_all(b"\n")
+            }
+            Style::Format(format) => format.write(&mut self.out, topic, partition, &shown),
+            Style::Offsets(output) => {
+                let line = match output {
+                    OutputFormat::Json => offsets::json(partition, record).to_string(),
+                    OutputFormat::Text => offsets::text(record),
+                };
+                writeln!(self.out, "{line}")
+            }
+        }
+    }
+}

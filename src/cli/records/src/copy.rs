@@ -1,0 +1,191 @@
+//! `thalweg topic copy`: copies records to another topic, also to another cluster.
+
+use crate::consume::{CHECK_INTERVAL, Ends, print_changes};
+use serde_json::json;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use thalweg_cli_args::records::CopyArgs;
+use thalweg_cli_common::connect::{connect, refused};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{Global, OutputFormat};
+use thalweg_cli_common::leader::change;
+use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_common::signals::stop_signal;
+use thalweg_client::{
+    Chunk, Client, DeliveryError, Header, Isolation, NewTopic, OffsetReset, Producer, ProducerConfig,
+    ProducerRecord, ReaderConfig, Start,
+};
+use thalweg_core::ErrorCode;
+
+/// Runs `thalweg topic copy`.
+pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
+    let source = connect(global).await?;
+    let target = match args.to_bootstrap.is_empty() {
+        true => source.clone(),
+        false => {
+            let target = connect(&Global {
+                bootstrap: args.to_bootstrap.clone(),
+                // The other cluster must not get the token of this one.
+                token_file: args.to_token_file.clone(),
+                ..global.clone()
+            })
+            .await;
+            target.map_err(|error| {
+                let address = args.to_bootstrap.join(",");
+                error.with_hint(format!(
+                    "is a broker of the other cluster running on {address}? Set another address with --to-bootstrap"
+                ))
+            })?
+        }
+    };
+    // Two addresses can belong to one cluster.
+    if args.from == args.to && cluster_id(&source).await? == cluster_id(&target).await? {
+        return Err(CliError::usage("a topic cannot be copied to itself"));
+    }
+    let same_partitions = prepare_target(&source, &target, &args).await?;
+    let mut config = ProducerConfig::default();
+    config.max_request_size = config.max_request_size.max(max_message_bytes(&target, &args.to).await?);
+    config.buffer_memory = config.buffer_memory.max(config.max_request_size);
+    let producer = target.producer(config).await;
+    let copy = Copy {
+        producer: producer.map_err(|error| refused(error, Some(&args.to)))?,
+        to: args.to.clone(),
+        same_partitions,
+        copied: Arc::default(),
+    };
+    let copied = Arc::clone(&copy.copied);
+    let result = tokio::select! {
+        result = copy_records(&source, &args, &copy) => result,
+        stopped = stop_signal() => match args.follow {
+            true => stopped,
+            false => Err(CliError::failed("stopped before all records were copied")),
+        },
+    };
+    // Closing sends the last records, which can fail too.
+    copy.producer.clone().close().await.map_err(CliError::failed)?;
+    if let Some(error) = copy.producer.first_failure() {
+        return Err(not_copied(&error));
+    }
+    let copied = copied.load(Ordering::Relaxed);
+    result.map_err(|error| error.with_detail(format_args!(" ({copied} records were copied)")))?;
+    match global.output {
+        OutputFormat::Text => {
+            print_line(&format!("copied {copied} records from {} to {}", args.from, args.to))
+        }
+        OutputFormat::Json => print_json(&json!({"from": args.from, "to": args.to, "records": copied})),
+    }
+}
+
+/// Creates the target topic if it does not exist, with the partitions and settings of the source. Returns
+/// whether both topics have the same number of partitions.
+async fn prepare_target(source: &Client, target: &Client, args: &CopyArgs) -> Result<bool, CliError> {
+    let described = source.admin().describe_topics(std::slice::from_ref(&args.from)).await;
+    let described = described.map_err(|error| refused(error, Some(&args.from)))?;
+    let Some(from) = described.first() else {
+        return Err(CliError::failed(format_args!("topic {} does not exist", args.from)));
+    };
+    let known = match target.admin().describe_topics(std::slice::from_ref(&args.to)).await {
+        Ok(known) => known.first().map(|topic| topic.partitions.len()),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopic) => None,
+        Err(error) => return Err(refused(error, Some(&args.to))),
+    };
+    if let Some(partitions) = known {
+        return Ok(partitions == from.partitions.len());
+    }
+    let topic = NewTopic {
+        name: args.to.clone(),
+        partitions: i32::try_from(from.partitions.len()).ok(),
+        replication_factor: None,
+        configs: from.configs.clone().into_iter().collect(),
+    };
+    let admin = target.admin();
+    change(&admin, admin.create_topic(topic), |error| refused(error, Some(&args.to))).await?;
+    Ok(true)
+}
+
+async fn cluster_id(client: &Client) -> Result<String, CliError> {
+    Ok(client.admin().describe_cluster().await.map_err(|error| refused(error, None))?.cluster_id)
+}
+
+/// The largest batch that the topic accepts.
+async fn max_message_bytes(client: &Client, topic: &str) -> Result<usize, CliError> {
+    let configs =
+        client.admin().describe_configs(topic).await.map_err(|error| refused(error, Some(topic)))?;
+    let limit = configs.iter().find(|config| config.name == "max.message.bytes");
+    Ok(limit.and_then(|limit| limit.value.parse().ok()).unwrap_or_default())
+}
+
+async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(), CliError> {
+    // The copies belong to no transaction, so those of aborted records would count.
+    let isolation = Isolation::ReadCommitted;
+    let config = ReaderConfig::default().offset_reset(OffsetReset::Earliest).isolation(isolation);
+    let reader = source.reader(config).await;
+    let mut reader = reader.map_err(|error| refused(error, Some(&args.from)))?;
+    reader.assign_topic(&args.from, Start::Earliest).await.map_err(CliError::failed)?;
+    let mut ends = match args.follow {
+        true => None,
+        false => Some(Ends::of(source, &mut reader, std::slice::from_ref(&args.from), isolation).await?),
+    };
+    let mut scratch = Vec::new();
+    while ends.as_ref().is_none_or(|ends| !ends.are_reached()) {
+        let chunk = tokio::time::timeout(CHECK_INTERVAL, reader.next()).await;
+        let changes = reader.take_changes();
+        if let Some(ends) = ends.as_mut().filter(|_| chunk.is_err() || !changes.is_empty()) {
+            ends.follow(&reader, &changes);
+        }
+        print_changes(changes);
+        let Ok(chunk) = chunk else { continue };
+        let chunk = chunk.map_err(CliError::failed)?;
+        copy.chunk(&chunk, &mut scratch).await?;
+        if let Some(ends) = &mut ends {
+            ends.read(&chunk);
+        }
+    }
+    Ok(())
+}
+
+struct Copy {
+    producer: Producer,
+    to: String,
+    same_partitions: bool,
+    copied: Arc<AtomicU64>,
+}
+
+impl Copy {
+    async fn chunk(&self, chunk: &Chunk, scratch: &mut Vec<u8>) -> Result<(), CliError> {
+        let mut records = chunk.records(scratch);
+        while let Some(record) = records.next_record() {
+            let record = record.map_err(CliError::failed)?;
+            let headers: Vec<Header<'_>> = record.headers.iter().collect();
+            let copied = ProducerRecord {
+                topic: &self.to,
+                partition: self.same_partitions.then_some(chunk.partition.get()),
+                key: record.key,
+                value: record.value,
+                headers: &headers,
+                timestamp: Some(record.timestamp),
+            };
+            let count = Arc::clone(&self.copied);
+            let sent = self.producer.send_with(copied, move |outcome| {
+                if outcome.is_ok() {
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+            sent.await.map_err(CliError::failed)?;
+            if let Some(error) = self.producer.first_failure() {
+                return Err(not_copied(&error));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn not_copied(error: &DeliveryError) -> CliError {
+    let failed = CliError::failed(format_args!("not all records were copied: {error}"));
+    match error.code() {
+        Some(ErrorCode::InvalidRecord) => {
+            failed.with_hint("the target validates records; register their schemas in its subjects, or turn its validation off")
+        }
+        _ => failed,
+    }
+}

@@ -1,0 +1,289 @@
+//! `thalweg produce`: writes one record per line of input.
+
+mod encoder;
+mod input;
+mod outcomes;
+mod transactions;
+
+use crate::callers_span::callers_span;
+use encoder::Encoder;
+use indicatif::{ProgressBar, ProgressStyle};
+use input::{Input, InputRecord, LineLocation};
+use outcomes::{Acknowledged, Failure, Printer, Results};
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cli_args::records::ProduceArgs;
+use thalweg_cli_common::connect::{connect, refused};
+use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::{Global, OutputFormat};
+use thalweg_cli_common::leader::warn_without_leader;
+use thalweg_client::trace::opentelemetry::trace::FutureExt;
+use thalweg_client::{
+    Client, Delay, DeliveryError, Header, Offset, Producer, ProducerConfig, Transaction, TransactionError,
+};
+use thalweg_core::ErrorCode;
+use tokio::sync::mpsc;
+
+/// Runs `thalweg produce`.
+pub async fn run(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
+    produce(global, args).with_context(callers_span()).await
+}
+
+async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
+    let client = connect(global).await?;
+    let config = ProducerConfig {
+        acks: args.acks,
+        compression: args.compression,
+        linger: Duration::from_millis(args.linger_ms),
+        batch_size: args.batch_size,
+        delivery_timeout: Duration::from_millis(args.delivery_timeout_ms),
+        max_request_size: args.max_request_size,
+        // The largest record must fit.
+        buffer_memory: ProducerConfig::default().buffer_memory.max(args.max_request_size),
+        ..ProducerConfig::default()
+    };
+    // A request must not take longer than the delivery timeout of its records.
+    let left = config.delivery_timeout.saturating_sub(config.linger);
+    let config = ProducerConfig { request_timeout: config.request_timeout.min(left), ..config };
+    // Report a missing topic before parsing any input.
+    let metadata = client.metadata(&args.topic).await.map_err(|error| refused(error, Some(&args.topic)))?;
+    let sending = Sending {
+        args: &args,
+        headers: headers(&args),
+        delay: delay(&args),
+        results: Arc::default(),
+        printer: (global.output == OutputFormat::Json).then(Printer::start),
+    };
+    let progress = progress_bar(&args.files);
+    let mut input = Input::open(&args, &metadata, &progress, Encoder::of(&args, client.admin()))?;
+    let sent = match &args.transactional_id {
+        None => sending.without_transactions(&client, config, &mut input).await,
+        Some(id) => transactions::run(&sending, &client, config, id, &mut input).await,
+    };
+    progress.finish_and_clear();
+    if let Some(printer) = sending.printer {
+        printer.finish().await?;
+    }
+    let written = sent?;
+    if global.output == OutputFormat::Text && io::stderr().is_terminal() {
+        eprintln!(
+            "{written} {} {}",
+            if sending.delay.is_some() { "stored for" } else { "written to" },
+            args.topic
+        );
+    }
+    Ok(())
+}
+
+/// The headers of `--header`.
+fn headers(args: &ProduceArgs) -> Vec<Header<'_>> {
+    let headers = args.headers.iter();
+    headers.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) }).collect()
+}
+
+/// The delay of `--delay` or `--deliver-at`.
+fn delay(args: &ProduceArgs) -> Option<Delay<'_>> {
+    let at = args.deliver_at.map(|time| Delay::at(time.resolve(thalweg_cli_common::time::now())));
+    let delay = args.delay.map(Delay::after).or(at)?;
+    Some(args.delay_id.as_deref().map_or(delay, |id| delay.id(id)))
+}
+
+/// What all ways of sending need.
+struct Sending<'a> {
+    args: &'a ProduceArgs,
+    /// The headers of `--header`.
+    headers: Vec<Header<'a>>,
+    delay: Option<Delay<'a>>,
+    results: Arc<Results>,
+    printer: Option<Printer>,
+}
+
+/// Takes the records.
+enum Target<'a, 't> {
+    Producer(&'a Producer),
+    /// The channel is closed when all outcomes of the transaction are noted.
+    Transaction(&'a Transaction<'t>, mpsc::Sender<Infallible>),
+}
+
+impl Sending<'_> {
+    /// Sends the whole input. Returns what was written, for people.
+    async fn without_transactions(
+        &self,
+        client: &Client,
+        config: ProducerConfig,
+        input: &mut Input<'_>,
+    ) -> Result<String, CliError> {
+        // An idempotent producer needs an id, for which a broker may have to ask the controllers.
+        let limit = config.delivery_timeout;
+        let creating = warn_without_leader(client, client.producer(config));
+        let producer = match tokio::time::timeout(limit, creating).await {
+            Ok(producer) => producer.map_err(|error| refused(error, Some(&self.args.topic)))?,
+            Err(_) => {
+                let error =
+                    CliError::failed(format_args!("the brokers gave no producer id within {limit:?}"));
+                return Err(error.with_hint("the controllers may have no leader: thalweg cluster health"));
+            }
+        };
+        if let Some(expected) = self.args.expect_offset {
+            return self.send_conditional(&producer, input, Offset(expected)).await;
+        }
+        let sent = self.send_all(&producer, input).await;
+        let closed = producer.close().await;
+        let delivered = self.results.delivered();
+        if let Some(Failure { error, place }) = self.results.take_failure() {
+            let failed = self.results.failed();
+            let failure = self.failed(at(place.as_ref(), &outcomes::reason(&error)), error.code());
+            return Err(
+                failure.with_detail(format_args!(" ({delivered} records were written, {failed} were not)"))
+            );
+        }
+        sent.map_err(|error| {
+            error.with_detail(format_args!(" ({delivered} records were written before it)"))
+        })?;
+        closed.map_err(CliError::failed)?;
+        Ok(format!("{delivered} records"))
+    }
+
+    /// Sends the whole input as one conditional write.
+    async fn send_conditional(
+        &self,
+        producer: &Producer,
+        input: &mut Input<'_>,
+        expected: Offset,
+    ) -> Result<String, CliError> {
+        let (mut records, mut bytes, limit) = (Vec::new(), 0, self.args.max_request_size);
+        while let Some(record) = input.next().await? {
+            let headers = record.headers(&self.headers);
+            let one = input.to_send(&record, &headers);
+            bytes += thalweg_core::batch::record_size_bound(one.key, one.value, one.headers);
+            if bytes > limit {
+                let error = CliError::failed(format_args!(
+                    "a conditional write has at most {limit} bytes; nothing was written"
+                ));
+                return Err(error.with_hint(
+                    "raise --max-request-size; the topic's max.message.bytes must allow this size too",
+                ));
+            }
+            records.push(record);
+        }
+        let headers = Vec::from_iter(records.iter().map(|record| record.headers(&self.headers)));
+        let all = records.iter().zip(&headers).map(|(record, headers)| input.to_send(record, headers));
+        let delivery = producer
+            .send_conditional(all, expected)
+            .await
+            .map_err(|error| self.failed(&error, error.code()))?;
+        let first = delivery.await.map_err(|error| self.failed(&error, error.code()))?;
+        for index in (0..).take(records.len()) {
+            let Some(printer) = &self.printer else { break };
+            let Some(ticket) = printer.ticket().await else { break };
+            ticket.print(Acknowledged::At(
+                first.partition,
+                if first.offset == Offset::NONE { first.offset } else { first.offset.advance(index) },
+            ));
+        }
+        Ok(format!("{} records", records.len()))
+    }
+
+    async fn send_all(&self, producer: &Producer, input: &mut Input<'_>) -> Result<(), CliError> {
+        let target = Target::Producer(producer);
+        while let Some(record) = input.next().await? {
+            if !self.send(&target, input, &record).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends one record. Returns whether to send more; not after a failure, which is reported later.
+    async fn send(
+        &self,
+        target: &Target<'_, '_>,
+        input: &Input<'_>,
+        record: &InputRecord,
+    ) -> Result<bool, CliError> {
+        let ticket = match &self.printer {
+            Some(printer) => match printer.ticket().await {
+                Some(ticket) => Some(ticket),
+                // The printer has ended. Its own error is reported later.
+                None => return Ok(false),
+            },
+            None => None,
+        };
+        let (results, place) = (Arc::clone(&self.results), record.place().cloned());
+        let open = if let Target::Transaction(_, open) = target { Some(open.clone()) } else { None };
+        let note = move |outcome: Result<Acknowledged, DeliveryError>| {
+            results.record(
+                outcome.map(|acknowledged| ticket.map_or((), |ticket| ticket.print(acknowledged))),
+                place,
+            );
+            drop(open);
+        };
+        let headers = record.headers(&self.headers);
+        let to_send = input.to_send(record, &headers);
+        let sent = match (target, self.delay) {
+            (Target::Producer(producer), None) => producer
+                .send_with(to_send, |at| note(at.map(Into::into)))
+                .await
+                .map_err(TransactionError::from),
+            (Target::Producer(producer), Some(delay)) => producer
+                .send_delayed_with(to_send, delay, |at| note(at.map(Acknowledged::Delayed)))
+                .await
+                .map_err(TransactionError::from),
+            (Target::Transaction(transaction, _), None) => {
+                transaction.send_with(to_send, |at| note(at.map(Into::into))).await
+            }
+            (Target::Transaction(transaction, _), Some(delay)) => {
+                transaction.send_delayed_with(to_send, delay, |at| note(at.map(Acknowledged::Delayed))).await
+            }
+        };
+        match sent {
+            // The first failure explains more than the producer's refusal that follows from it.
+            _ if self.results.failed() > 0 => Ok(false),
+            Ok(()) => Ok(true),
+            Err(error) => {
+                // A transaction also has this code if the broker has refused an earlier record.
+                if !matches!(error, TransactionError::Send(_))
+                    || error.code() != Some(ErrorCode::MessageTooLarge)
+                {
+                    return Err(self.failed(&error, error.code()));
+                }
+                // The producer's own limit. That of the topic is checked by the broker.
+                let hint = "raise the limit: --max-request-size BYTES; the topic's max.message.bytes must allow this size too";
+                Err(CliError::failed(at(record.place(), &error)).with_hint(hint))
+            }
+        }
+    }
+
+    /// Makes an error with the hint for its code.
+    fn failed(&self, message: impl Display, code: Option<ErrorCode>) -> CliError {
+        let error = CliError::failed(message);
+        match code.and_then(|code| CliError::hint_for(code, Some(&self.args.topic))) {
+            Some(hint) => error.with_hint(hint),
+            None => error,
+        }
+    }
+}
+
+/// Puts the place of a record before an error that concerns only this record.
+fn at(place: Option<&LineLocation>, error: &impl Display) -> String {
+    place.map_or_else(|| error.to_string(), |place| format!("{place}: {error}"))
+}
+
+fn progress_bar(files: &[PathBuf]) -> ProgressBar {
+    let sizes: Option<u64> =
+        files.iter().map(|file| std::fs::metadata(file).ok().map(|meta| meta.len())).sum();
+    let total = sizes.filter(|total| *total > 0 && !files.is_empty());
+    match total {
+        Some(total) if io::stderr().is_terminal() => {
+            let style =
+                ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
+            let style = style.expect("the template is a constant that parses");
+            ProgressBar::new(total).with_style(style)
+        }
+        _ => ProgressBar::hidden(),
+    }
+}

@@ -1,0 +1,4 @@
+//! The subcommands of `thalweg queue` that handle records.
+
+pub mod dead;
+pub mod work;
