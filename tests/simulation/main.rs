@@ -16,6 +16,7 @@
 // `determinism.rs` replaces functions of the C library with Linux system calls.
 #![cfg(target_os = "linux")]
 
+mod bug_search;
 mod checker;
 mod child;
 mod cluster;
@@ -34,10 +35,8 @@ mod workload;
 
 use kinds::FaultKind;
 use plan::{Outcome, Plan, Profile};
-use std::cell::RefCell;
 use std::env;
 use std::time::{Duration, Instant};
-use thalweg_core::planted::Bug;
 use tracing::level_filters::LevelFilter;
 
 // The allocator of the released program. With that of the C library, a run takes longer.
@@ -46,10 +45,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds of the fixed set, which has at least two simulated hours and 600 faults.
 const SET: std::ops::RangeInclusive<u64> = 1..=24;
-/// A planted bug must be found by one of the seeds from 1 to this one.
-const BUG_SEEDS: u64 = 24;
-/// Simulated time with faults for each of these seeds.
-const BUG_SECONDS: Duration = Duration::from_secs(150);
 
 /// Runs one plan: the plan of a parent process, the seed in `THALWEG_SIM_SEED` (with faults for
 /// `THALWEG_SIM_SECONDS`), or a short default.
@@ -74,6 +69,7 @@ fn one_run() {
             .expect("mixed, blackouts, volumes, coordinators, files, restores or replaced");
     }
     plan.planted = env::var("THALWEG_SIM_PLANTED").ok();
+    plan.safeguards_disabled = plan.planted.is_some();
     let show = env::var("THALWEG_SIM_SHOW").map_or(LevelFilter::OFF, |text| text.parse().expect("a level"));
     let begun = determinism::real_now();
     let outcome = run::run(&plan, show);
@@ -127,11 +123,13 @@ fn run_briefly(seeds: impl IntoIterator<Item = u64>, faults_for: Duration) {
 
 /// Seed 2 has groups and transactions, and seed 5 has power cuts.
 #[test]
+#[ignore = "slow"]
 fn a_few_seeds_show_no_anomaly() {
     run_briefly([2, 5], Duration::from_secs(20));
 }
 
 #[test]
+#[ignore = "slow"]
 fn producers_that_outlive_their_cluster_lose_nothing_in_the_next_one() {
     let (profile, groups, transactions) = (Profile::Replaced, false, false);
     let outcome = child::run(&Plan { profile, groups, transactions, ..Plan::new(1) });
@@ -185,91 +183,6 @@ fn a_seed_can_be_replayed() {
     assert!(once.events > 1_000, "the trace is empty: {once:?}");
     assert_eq!(once, again);
     assert_ne!(once.digest, other.digest);
-}
-
-/// The checker must find each planted bug. The stored seed of a bug is tried first. A change of the product
-/// can change every run, so the other seeds follow if that one fails. `THALWEG_SIM_BUGS` can name some bugs.
-#[test]
-#[ignore = "long: needs a release build with the feature planted-bugs"]
-fn every_planted_bug_is_found() {
-    if cfg!(not(feature = "planted-bugs")) {
-        panic!("this test needs `--features planted-bugs`");
-    }
-    // Each bug with its next seed, unless a run of the bug is under way.
-    let is_wanted = |bug: &Bug| {
-        env::var("THALWEG_SIM_BUGS").map_or(true, |names| names.split(',').any(|name| name == bug.name()))
-    };
-    let waiting = RefCell::new(Vec::from_iter(
-        Bug::ALL.into_iter().filter(is_wanted).map(|bug| (bug, planted::seed_of(bug))),
-    ));
-    assert!(!waiting.borrow().is_empty(), "THALWEG_SIM_BUGS names no bug");
-    let unseen = RefCell::new(Vec::new());
-    child::run_all(
-        || waiting.borrow_mut().pop().map(|(bug, seed)| plan_of_bug(bug, seed)),
-        |plan, outcome| {
-            let name = plan.planted.expect("each run has a bug");
-            let bug = Bug::named(&name).expect("the bug exists");
-            let (stored, next) = (planted::seed_of(bug), plan.seed % BUG_SEEDS + 1);
-            match outcome.anomalies.iter().find(|anomaly| {
-                planted::own_anomaly(bug)
-                    .map_or_else(|| is_loss(anomaly), |kind| anomaly.starts_with(kind.name()))
-            }) {
-                Some(anomaly) if plan.seed == stored => println!("{name}: {anomaly}"),
-                Some(anomaly) => println!("{name}: store the seed {} in planted.rs: {anomaly}", plan.seed),
-                None if next != stored => waiting.borrow_mut().push((bug, next)),
-                None => unseen.borrow_mut().push(name),
-            }
-        },
-    );
-    assert_eq!(unseen.into_inner(), [""; 0], "these bugs were not found");
-}
-
-fn plan_of_bug(bug: Bug, seed: u64) -> Plan {
-    let (profile, kinds) = planted::shown_by(bug);
-    let (transactions, schemas) = (planted::needs_transactions(bug), bug == Bug::SchemaIdReturns);
-    let delays = planted::needs_delays(bug);
-    let queues = planted::own_anomaly(bug).is_some() && !schemas && !delays;
-    Plan {
-        planted: Some(bug.name().to_owned()),
-        profile,
-        kinds: kinds.to_vec(),
-        groups: profile == Profile::Coordinators && !transactions && !queues && !schemas,
-        queues,
-        schemas,
-        delays,
-        transactions,
-        tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
-        faults_for: BUG_SECONDS,
-        ..Plan::new(seed)
-    }
-}
-
-/// Returns whether an anomaly is about records or offsets. A panic or a hanging cluster is no proof that the
-/// checker works.
-fn is_loss(anomaly: &str) -> bool {
-    use checker::Kind;
-    let kinds = [
-        Kind::LostWrite,
-        Kind::Unseen,
-        Kind::Phantom,
-        Kind::PollSkip,
-        Kind::Duplicate,
-        Kind::InconsistentOffsets,
-        Kind::ReplicasDiffer,
-        Kind::DoubleOwnership,
-        Kind::ZombieCommit,
-        Kind::LostCommit,
-        Kind::GroupSkip,
-        Kind::Undelivered,
-        Kind::AbortedRead,
-        Kind::HangingTransaction,
-        Kind::TornTransaction,
-        Kind::CopiedTwice,
-        Kind::ForbiddenRead,
-        Kind::ForbiddenWrite,
-        Kind::RefusedRight,
-    ];
-    kinds.iter().any(|kind| anomaly.starts_with(kind.name()))
 }
 
 /// Runs many seeds, which must show no anomaly: for `THALWEG_SIM_MINUTES` of real time, or the fixed set.

@@ -85,6 +85,8 @@ pub struct Plan {
     pub tier: bool,
     /// Name of the planted bug, if any.
     pub planted: Option<String>,
+    /// Whether the safeguards that hide some planted bugs are disabled.
+    pub safeguards_disabled: bool,
     /// Whether the digest includes every network message. This is slower.
     pub trace_network: bool,
 }
@@ -110,6 +112,7 @@ impl Plan {
             kafka: false,
             tier: false,
             planted: None,
+            safeguards_disabled: false,
             trace_network: false,
         }
     }
@@ -170,13 +173,15 @@ impl Plan {
             kafka,
             tier,
             planted,
+            safeguards_disabled,
             trace_network,
         } = self;
         let kinds: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
         json!({
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
-            "queues": queues, "schemas": schemas, "delays": delays, "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
+            "queues": queues, "schemas": schemas, "delays": delays, "kafka": kafka, "tier": tier,
+            "planted": planted, "safeguards_disabled": safeguards_disabled, "trace_network": trace_network,
         })
         .to_string()
     }
@@ -203,6 +208,7 @@ impl Plan {
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
+            safeguards_disabled: value["safeguards_disabled"].as_bool()?,
             trace_network: value["trace_network"].as_bool()?,
         })
     }
@@ -301,8 +307,12 @@ mod tests {
 
     #[test]
     fn plans_and_outcomes_can_be_encoded_and_decoded() {
-        let plan =
-            Plan { planted: Some("a bug".into()), kinds: FaultKind::ALL.to_vec(), ..Plan::new(u64::MAX) };
+        let plan = Plan {
+            planted: Some("a bug".into()),
+            safeguards_disabled: true,
+            kinds: FaultKind::ALL.to_vec(),
+            ..Plan::new(u64::MAX)
+        };
         assert_eq!(Plan::decode(&plan.encode()), Some(plan));
         let outcome =
             Outcome { faults: 3, digest: u64::MAX, anomalies: vec!["one".into()], ..Outcome::default() };

@@ -2,20 +2,32 @@
 
 use crate::checker::Kind;
 use crate::kinds::FaultKind;
-use crate::plan::Profile;
+use crate::plan::{Plan, Profile};
+use std::time::Duration;
 use thalweg_core::planted::Bug;
 
-/// Activates the bug with this name in this process.
-pub fn plant(name: Option<&str>) {
-    let bug = name.map(|name| Bug::named(name).unwrap_or_else(|| panic!("no bug is called {name}")));
+/// Simulated time with faults in a run with a bug.
+const BUG_SECONDS: Duration = Duration::from_secs(150);
+
+/// Returns the bug with this name, which must exist.
+pub fn bug_named(name: &str) -> Bug {
+    Bug::named(name).unwrap_or_else(|| panic!("no bug is called {name}"))
+}
+
+/// Applies a plan's bug and its choice of safeguards to this process.
+pub fn plant(plan: &Plan) {
+    let bug = plan.planted.as_deref().map(bug_named);
     #[cfg(feature = "planted-bugs")]
-    thalweg_core::planted::plant(bug);
+    {
+        thalweg_core::planted::plant(bug);
+        thalweg_core::planted::set_safeguards_disabled(plan.safeguards_disabled);
+    }
     #[cfg(not(feature = "planted-bugs"))]
-    assert_eq!(bug, None, "bugs can be planted only with `--features planted-bugs`");
+    assert!(bug.is_none() && !plan.safeguards_disabled, "this plan needs `--features planted-bugs`");
 }
 
 /// Returns the faults that reveal a bug.
-pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
+fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
     match bug {
         Bug::AckBeforeSync => (Profile::Blackouts, &[]),
         Bug::IsrWithoutEpochs => (Profile::Volumes, &[]),
@@ -59,24 +71,28 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
     }
 }
 
-/// Returns the seed that has found a bug.
-pub fn seed_of(bug: Bug) -> u64 {
+/// Returns a default plan with the seed and the choice of safeguards that have found a bug.
+fn stored_seed(bug: Bug) -> Plan {
+    let with_safeguards = Plan::new;
+    let without_safeguards = |seed| Plan { safeguards_disabled: true, ..with_safeguards(seed) };
     match bug {
-        Bug::MarkerBeforeDecision => 22,
-        Bug::WriteWithoutJoining => 17,
-        Bug::NextMarkerDecides => 15,
-        Bug::MoveBeforeGivenBack => 9,
-        Bug::AckBeforeSync => 8,
-        Bug::UnfencedOwner | Bug::LostMarkerStays => 7,
-        Bug::CommitBeforeDurable => 6,
-        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => 3,
-        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::TopicKnownByName => 2,
-        _ => 1,
+        Bug::MarkerBeforeDecision => without_safeguards(22),
+        Bug::WriteWithoutJoining => without_safeguards(17),
+        Bug::NextMarkerDecides => without_safeguards(15),
+        Bug::MoveBeforeGivenBack => without_safeguards(9),
+        Bug::AckBeforeSync => without_safeguards(8),
+        Bug::UnfencedOwner | Bug::LostMarkerStays => without_safeguards(7),
+        Bug::CommitBeforeDurable => without_safeguards(6),
+        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => without_safeguards(3),
+        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::TopicKnownByName => {
+            without_safeguards(2)
+        }
+        _ => without_safeguards(1),
     }
 }
 
 /// Returns whether only clients with transactions can reveal a bug.
-pub fn needs_transactions(bug: Bug) -> bool {
+fn needs_transactions(bug: Bug) -> bool {
     matches!(
         bug,
         Bug::MarkerBeforeDecision
@@ -92,7 +108,7 @@ pub fn needs_transactions(bug: Bug) -> bool {
 }
 
 /// Returns whether only delayed records or conditional writes can reveal a bug.
-pub fn needs_delays(bug: Bug) -> bool {
+fn needs_delays(bug: Bug) -> bool {
     use Kind::{DeliveredAfterCancellation, DoubledDelayed, Early, LostDelayed, TwoWinners};
     matches!(
         own_anomaly(bug),
@@ -101,7 +117,7 @@ pub fn needs_delays(bug: Bug) -> bool {
 }
 
 /// Returns the anomaly that a bug of queues, schemas, delays or conditions must cause.
-pub fn own_anomaly(bug: Bug) -> Option<Kind> {
+fn own_anomaly(bug: Bug) -> Option<Kind> {
     match bug {
         Bug::QueueForgetsExpired => Some(Kind::Undelivered),
         Bug::QueueSettlesInMemory => Some(Kind::DeliveredAfterAcceptance),
@@ -114,5 +130,62 @@ pub fn own_anomaly(bug: Bug) -> Option<Kind> {
         Bug::CancelTooLate => Some(Kind::DeliveredAfterCancellation),
         Bug::ConditionIgnoresUncommitted => Some(Kind::TwoWinners),
         _ => None,
+    }
+}
+
+/// Returns the plan that has found a bug.
+pub fn stored_plan(bug: Bug) -> Plan {
+    let (profile, kinds) = faults_of(bug);
+    let transactions = needs_transactions(bug);
+    let schemas = bug == Bug::SchemaIdReturns;
+    let delays = needs_delays(bug);
+    let queues = own_anomaly(bug).is_some() && !schemas && !delays;
+    Plan {
+        planted: Some(bug.name().to_owned()),
+        profile,
+        kinds: kinds.to_vec(),
+        groups: profile == Profile::Coordinators && !transactions && !queues && !schemas,
+        queues,
+        schemas,
+        delays,
+        transactions,
+        tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
+        faults_for: BUG_SECONDS,
+        ..stored_seed(bug)
+    }
+}
+
+/// Returns whether an anomaly is about records or offsets. A panic or a hanging cluster is no proof that the
+/// checker works.
+fn is_loss(anomaly: &str) -> bool {
+    let kinds = [
+        Kind::LostWrite,
+        Kind::Unseen,
+        Kind::Phantom,
+        Kind::PollSkip,
+        Kind::Duplicate,
+        Kind::InconsistentOffsets,
+        Kind::ReplicasDiffer,
+        Kind::DoubleOwnership,
+        Kind::ZombieCommit,
+        Kind::LostCommit,
+        Kind::GroupSkip,
+        Kind::Undelivered,
+        Kind::AbortedRead,
+        Kind::HangingTransaction,
+        Kind::TornTransaction,
+        Kind::CopiedTwice,
+        Kind::ForbiddenRead,
+        Kind::ForbiddenWrite,
+        Kind::RefusedRight,
+    ];
+    kinds.iter().any(|kind| anomaly.starts_with(kind.name()))
+}
+
+/// Returns whether an anomaly is one that this bug must cause.
+pub fn is_shown_by(bug: Bug, anomaly: &str) -> bool {
+    match own_anomaly(bug) {
+        Some(kind) => anomaly.starts_with(kind.name()),
+        None => is_loss(anomaly),
     }
 }

@@ -51,7 +51,7 @@ pub fn run(plan: &Plan, show: LevelFilter) -> Outcome {
     let work = move || {
         determinism::begin(plan.seed);
         blocking::run_inline_on_this_thread();
-        planted::plant(plan.planted.as_deref());
+        planted::plant(&plan);
         let listener = Listener::new(Detail { network: plan.trace_network, show });
         tracing::subscriber::with_default(listener, || drive(&plan))
     };

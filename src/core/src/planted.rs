@@ -201,16 +201,27 @@ pub fn planted(bug: Bug) -> bool {
     PLANTED.load(std::sync::atomic::Ordering::Relaxed) == bug as u8
 }
 
-/// Whether any bug is enabled. Code that would hide a bug after a crash is skipped in this case.
 #[cfg(feature = "planted-bugs")]
-pub fn is_any_planted() -> bool {
-    PLANTED.load(std::sync::atomic::Ordering::Relaxed) != 0
+static SAFEGUARDS_DISABLED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
+/// Disables or enables the safeguards of [`safeguards_disabled`] in this process. The switch is independent
+/// of [`plant`], so that a control run can differ from the run with a bug only in that bug.
+#[cfg(feature = "planted-bugs")]
+pub fn set_safeguards_disabled(disabled: bool) {
+    SAFEGUARDS_DISABLED.store(disabled, std::sync::atomic::Ordering::Relaxed);
 }
 
-/// Whether any bug is enabled. Always false in this build.
+/// Whether a leader skips the comparisons of its log end with those of other replicas. These safeguards
+/// repair the damage of some planted bugs before the checker can see it.
+#[cfg(feature = "planted-bugs")]
+pub fn safeguards_disabled() -> bool {
+    SAFEGUARDS_DISABLED.load(std::sync::atomic::Ordering::Relaxed)
+}
+
+/// Whether the safeguards that hide some planted bugs are disabled. Always false in this build.
 #[cfg(not(feature = "planted-bugs"))]
 #[inline(always)]
-pub const fn is_any_planted() -> bool {
+pub const fn safeguards_disabled() -> bool {
     false
 }
 
