@@ -1,8 +1,9 @@
 //! Data folders of released versions must open completely: records, topics, settings, the groups' offsets,
-//! transactions and access control.
+//! transactions, access control, tiered records, schemas, queues and delayed records.
 
 use crate::access_control::kafka_logins::scram;
-use crate::harness::{Cli, RunningCommand, from_workspace};
+use crate::delays::{now_ms, texts};
+use crate::harness::{Cli, RunningCommand, eventually, from_workspace};
 use crate::kafka::Kafka;
 use kafka_wire::OffsetFetchRequest;
 use rustix::process::Signal;
@@ -15,6 +16,10 @@ use tokio::net::TcpStream;
 
 /// The committed offsets and the transactional ids in the stored folders are old, and must not expire.
 const RETENTION: &str = "36500d";
+/// The start of 1 January 2028 in UTC, in milliseconds. The stored delayed record is due on that day.
+const DUE_DAY_MS: i64 = 1_830_297_600_000;
+/// The length of a day, in milliseconds.
+const DAY_MS: i64 = 86_400_000;
 
 fn unpack(archive: &Path, into: &Path) {
     let file = File::open(archive).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
@@ -54,13 +59,16 @@ struct Release {
     is_secured: bool,
     /// Whether the data has groups, transactions and a user of Kafka's protocol.
     has_kafka: bool,
+    /// Whether the data has a queue, and also a tiered topic, schemas and delayed records.
+    has_queue: bool,
 }
 
 /// The releases, from the first to the latest.
-const RELEASES: [Release; 3] = [
-    Release { commit: "6632d19", is_secured: false, has_kafka: false },
-    Release { commit: "d6024d5", is_secured: true, has_kafka: false },
-    Release { commit: "d9270c01", is_secured: true, has_kafka: true },
+const RELEASES: [Release; 4] = [
+    Release { commit: "6632d19", is_secured: false, has_kafka: false, has_queue: false },
+    Release { commit: "d6024d5", is_secured: true, has_kafka: false, has_queue: false },
+    Release { commit: "d9270c01", is_secured: true, has_kafka: true, has_queue: false },
+    Release { commit: "7d67388f", is_secured: true, has_kafka: true, has_queue: true },
 ];
 
 /// A running `dev` on one stored data folder.
@@ -147,6 +155,55 @@ impl Opened<'_> {
         self.cli(None, &["logout"]).run().ok();
     }
 
+    /// Compares the sorted values of a topic with the expected ones.
+    fn check_values(&self, topic: &str, flags: &[&str]) {
+        let consume = ["consume", topic, "--from-beginning", "--until-end"];
+        let printed = self.admin(&[&consume[..], flags].concat());
+        let mut found = Vec::from_iter(printed.lines());
+        found.sort_unstable();
+        let expected = self.expected(&format!("{topic}.txt"));
+        let wanted = Vec::from_iter(expected.lines());
+        assert!(found == wanted, "{}: {topic}: {} values of {}", self.name, found.len(), wanted.len());
+    }
+
+    fn check_schemas(&self) {
+        for (version, fields) in [("1", &["id"][..]), ("2", &["id", "note"])] {
+            let schema = json(&self.admin(&["schema", "show", "typed-value", version]));
+            assert_eq!(texts(schema["fields"].as_array().unwrap(), "name"), fields, "{}", self.name);
+        }
+        self.check_values("typed", &["--decode"]);
+    }
+
+    fn check_queue(&self) {
+        let queue = json(&self.admin(&["queue", "describe", "workers", "-o", "json"]));
+        for (state, count) in [("waiting", 1), ("locked", 0), ("retrying", 0), ("dead", 1)] {
+            assert_eq!(queue[state], count, "{}: {queue}", self.name);
+        }
+    }
+
+    /// Receives the waiting record of the queue, and then the dead one. This changes the stored data.
+    fn drain_queue(&self) {
+        let work = ["queue", "work", "workers", "jobs", "--until-end"];
+        assert_eq!(self.admin(&work), "waiting\n", "{}", self.name);
+        self.admin(&["queue", "retry", "workers"]);
+        assert_eq!(self.admin(&work), "bad\n", "{}", self.name);
+    }
+
+    /// The record `kept` waits until it is due, and is in its topic afterwards. The cancelled one is nowhere.
+    fn check_delayed_records(&self) {
+        eventually("only the record `kept` waits or is delivered", || {
+            let waiting = lines(&self.admin(&["delayed", "list", "later", "-o", "json"]));
+            let delivered = self.records("later", &[]);
+            assert!(delivered.is_empty() || now_ms() >= DUE_DAY_MS, "{}: {delivered:?}", self.name);
+            for record in &waiting {
+                let due_ms = record["due_ms"].as_i64().unwrap();
+                assert!((DUE_DAY_MS..DUE_DAY_MS + DAY_MS).contains(&due_ms), "{}: {record}", self.name);
+            }
+            // During its delivery, the record can be in both lists.
+            (texts(&[waiting, delivered].concat(), "value") == ["kept"]).then_some(())
+        });
+    }
+
     /// Logs in with the stored SCRAM credential, and reads the groups' offsets through both protocols.
     async fn check_kafka(&self, address: &str) {
         let connect = async || Kafka::new(TcpStream::connect(address).await.unwrap());
@@ -184,7 +241,7 @@ fn check(release: Release, name: &str, flags: &[&str]) {
     }
     args.extend(flags);
     // Open it twice: the second time with the files that this version has written.
-    for _ in 0..2 {
+    for is_last_start in [false, true] {
         let mut dev = RunningCommand::start(&args);
         let ready = String::from_utf8(dev.line()).unwrap();
         let endpoint =
@@ -201,6 +258,15 @@ fn check(release: Release, name: &str, flags: &[&str]) {
             let brokers = json(&opened.admin(&["broker", "list", "-o", "json"]));
             let address = brokers[0]["kafka_endpoints"][0].as_str().unwrap();
             tokio::runtime::Runtime::new().unwrap().block_on(opened.check_kafka(address));
+        }
+        if release.has_queue {
+            opened.check_values("tiered", &[]);
+            opened.check_schemas();
+            opened.check_delayed_records();
+            opened.check_queue();
+            if is_last_start {
+                opened.drain_queue();
+            }
         }
         dev.signal(Signal::TERM);
         assert!(dev.wait().success(), "{name}: {}", dev.stderr_text());
