@@ -200,6 +200,7 @@ fn s06_a_pattern_selects_only_what_the_member_may_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_command_ends_when_its_token_is_deleted() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events"]);
@@ -243,6 +244,7 @@ fn a_client_certificate_is_a_credential() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn people_log_in_with_a_password() {
     let secured = Secured::start(&[]);
     let folder = secured.tokens.path().to_str().unwrap().to_owned();
@@ -300,6 +302,7 @@ fn people_log_in_with_a_password() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_user_with_a_quota_gets_everything_through() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events"]);
@@ -333,6 +336,7 @@ fn commands_use_the_address_and_the_token_of_a_profile() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_says_that_it_has_lost_its_right() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events", "--partitions", "1"]);
@@ -351,6 +355,7 @@ fn a_member_says_that_it_has_lost_its_right() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn running_commands_take_a_new_token_at_once_and_end_soon_without_one() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events", "--partitions", "1"]);

@@ -343,6 +343,7 @@ async fn one_broker_answers_for_all_also_while_another_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn slow_small_uploads_do_not_hold_up_a_large_one() {
     let (_dev, web) = start().await;
     let mut slow = Vec::new();

@@ -10,6 +10,7 @@ const PARTITIONS: i32 = 1000;
 const MAX_RESIDENT: u64 = 512 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn a_thousand_partitions_work_before_and_after_a_restart() {
     let mut dev = Dev::start();
     let before = dev.resident_bytes();

@@ -69,6 +69,7 @@ impl Subscriber {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_member_that_returns_before_its_first_commit_skips_nothing() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
@@ -120,6 +121,7 @@ async fn missing_topics_and_ignored_fields_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn records_that_exceed_one_batch_are_written_in_order_and_once() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

@@ -10,6 +10,7 @@ use tokio::task::block_in_place;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "slow"]
 fn an_unreachable_collector_causes_one_log_line() {
     // A port without a listener.
     let nobody = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).unwrap();

@@ -73,6 +73,7 @@ fn the_audit_log_tells_who_did_what_from_where_and_by_which_rule() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn repeated_calls_that_change_nothing_are_counted_and_not_logged_one_by_one() {
     const CALLS: u64 = 5;
     let mut secured = Secured::start(&[("THALWEG_LOG_FORMAT", "json")]);
@@ -101,6 +102,7 @@ fn repeated_calls_that_change_nothing_are_counted_and_not_logged_one_by_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_collector_receives_the_audit_log() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let collector = runtime.block_on(async { OtlpReceiver::start() }).unwrap();

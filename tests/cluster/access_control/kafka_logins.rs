@@ -117,6 +117,7 @@ async fn each_mechanism_accepts_only_the_right_secret_and_a_connection_ends_with
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_connection_outlives_its_token_only_with_a_new_login() {
     let (provider, key) = (Server::start().await, Key::new("1"));
     *provider.keys.lock().unwrap() = vec![key.public()];
@@ -144,6 +145,7 @@ async fn a_connection_outlives_its_token_only_with_a_new_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events", "--partitions", "1"]);

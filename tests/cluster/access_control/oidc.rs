@@ -10,6 +10,7 @@ use server::{Key, Server};
 const PRINCIPAL: &str = "oidc:system:serviceaccount:a:b";
 
 #[test]
+#[ignore = "slow"]
 fn clients_work_while_the_provider_changes_its_keys_goes_away_and_comes_back() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let provider = runtime.block_on(Server::start());

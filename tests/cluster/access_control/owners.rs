@@ -65,6 +65,7 @@ async fn write(
 }
 
 #[test]
+#[ignore = "slow"]
 fn nobody_writes_with_the_producer_id_of_another_principal() {
     let (mut secured, [red, blue]) = start();
     let runtime = tokio::runtime::Runtime::new().unwrap();

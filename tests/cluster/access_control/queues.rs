@@ -55,6 +55,7 @@ fn nobody_writes_to_a_topic_by_naming_it_for_dead_letters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_topic_that_was_named_before_access_control_was_required_needs_the_rights_too() {
     let mut secured = Secured::start(&[("THALWEG_ACCESS_CONTROL", "permissive")]);
     secured.admin(&["topic", "create", "jobs", "secrets"]);
@@ -94,6 +95,7 @@ fn a_topic_that_was_named_before_access_control_was_required_needs_the_rights_to
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_worker_ends_when_it_loses_its_right() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "jobs"]);

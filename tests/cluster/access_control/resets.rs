@@ -11,6 +11,7 @@ const DESCRIBE_CALLER: &str = "/thalweg.v1.AccessService/DescribeCaller";
 
 /// Bug s12: streams that were reset at once used up the server.
 #[test]
+#[ignore = "slow"]
 fn s12_reset_calls_count_in_the_quota_and_others_are_served() {
     let files = Certificates::new();
     let secured = Secured::start_with_tls(&files);

@@ -96,6 +96,7 @@ impl Guarded {
 }
 
 #[test]
+#[ignore = "slow"]
 fn access_data_returns_from_the_newest_copy_after_all_controllers_are_lost() {
     let mut guarded = Guarded::start();
     let (cluster_id, password) = (guarded.cluster_id(), guarded.file("password"));

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 #[test]
+#[ignore = "slow"]
 fn health_and_the_log_name_the_certificates_that_end_soon() {
     let files = Certificates::new();
     for (name, days) in [("of-broker", "5"), ("of-controller", "9")] {

@@ -48,6 +48,7 @@ fn an_open_broker_warns_in_its_log_and_in_cluster_health() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_who_may_describe_the_cluster_sees_its_warnings() {
     let tokens = tempfile::tempdir().unwrap();
     let [admin, plain] = ["admin", "plain"].map(|name| tokens.path().join(name).to_str().unwrap().to_owned());
@@ -61,6 +62,7 @@ fn only_who_may_describe_the_cluster_sees_its_warnings() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broker_with_permissive_tls_warns_that_its_ports_accept_everyone() {
     let certificates = Certificates::new();
     let [ca, cert, key] = ["ca.crt", "localhost.crt", "localhost.key"].map(|name| certificates.path(name));

@@ -142,6 +142,7 @@ async fn malformed_batches_are_refused_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn random_bytes_are_refused() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

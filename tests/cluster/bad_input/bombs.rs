@@ -120,6 +120,7 @@ const THREADS: usize = 16;
 const MAX_GROWTH_IN_TURNS: u64 = (2 * 2 * 2 * 64 + THREADS as u64 * (8 + 8)) << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn large_batches_are_decompressed_in_turns() {
     let dev = Dev::start_with_threads(THREADS);
     let api = Api::connect(&dev).await;

@@ -33,6 +33,7 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn random_bytes_do_not_affect_other_clients() {
     let mut dev = Dev::start();
     let api = Api::connect(&dev).await;

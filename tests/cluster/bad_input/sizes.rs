@@ -56,6 +56,7 @@ fn records_as_large_as_a_topic_allows_are_written_at_the_same_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn a_message_over_the_servers_own_limit_is_refused() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

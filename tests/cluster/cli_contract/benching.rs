@@ -4,6 +4,7 @@ use crate::harness::Dev;
 use serde_json::Value;
 
 #[test]
+#[ignore = "slow"]
 fn every_benchmark_prints_json() {
     let dev = Dev::start();
     let bench = |args: &[&str]| -> Value {

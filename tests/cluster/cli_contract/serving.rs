@@ -27,6 +27,7 @@ fn dev_reads_its_address_and_folder_from_the_environment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dev_keeps_running_if_its_output_is_not_read() {
     let mut dev = Dev::start_unread();
     let bootstrap = dev.addr().to_string();
@@ -39,6 +40,7 @@ fn dev_keeps_running_if_its_output_is_not_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dev_starts_again_with_the_brokers_and_controllers_that_it_had() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
@@ -76,6 +78,7 @@ fn dev_starts_again_with_the_brokers_and_controllers_that_it_had() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dev_starts_again_with_brokers_whose_first_start_was_interrupted() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");

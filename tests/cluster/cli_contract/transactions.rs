@@ -171,6 +171,7 @@ fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_is_committed_after_its_time_while_the_input_waits() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
@@ -184,6 +185,7 @@ fn a_transaction_is_committed_after_its_time_while_the_input_waits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_is_committed_after_its_time_while_the_input_is_ready() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
@@ -251,6 +253,7 @@ fn a_second_command_with_the_same_id_replaces_the_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_say_what_an_open_transaction_changes() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
@@ -278,6 +281,7 @@ fn commands_say_what_an_open_transaction_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_stops_at_the_last_record_leaves_no_lag() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();

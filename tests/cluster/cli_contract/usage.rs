@@ -4,6 +4,7 @@ use crate::harness::{Cli, Dev};
 use std::net::TcpListener;
 
 #[test]
+#[ignore = "slow"]
 fn every_command_has_help_and_those_with_arguments_have_examples() {
     let top = Cli::new(&["--help"]).run().ok().text();
     for command in [

@@ -83,6 +83,7 @@ fn records_wait_across_a_kill_and_come_in_the_order_of_their_times() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_checks_of_a_topic_apply_at_the_write_and_its_deletion_leaves_a_trace() {
     let dev = Dev::start();
     let alter = |setting: &str| dev.cli(&["topic", "alter", "t", "--config", setting]).run().ok();

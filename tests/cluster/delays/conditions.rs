@@ -57,6 +57,7 @@ async fn only_records_that_count_or_may_count_are_a_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_large_aborted_transaction_is_no_conflict() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

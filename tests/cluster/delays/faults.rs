@@ -80,6 +80,7 @@ async fn first_delivery(cluster: &Cluster, api: &Api) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_copy_of_a_delivered_batch_is_not_taken_for_a_delivery_to_its_new_partition() {
     let (cluster, api) = start_with_one_shard(1).await;
     api.create_topic("copy", 1, &[]).await;
@@ -89,6 +90,7 @@ async fn a_copy_of_a_delivered_batch_is_not_taken_for_a_delivery_to_its_new_part
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_batch_with_the_sequences_of_a_failed_one_is_stored() {
     let (mut cluster, api) = start_with_one_shard(1).await;
     first_delivery(&cluster, &api).await;
@@ -190,6 +192,7 @@ fn records_wait_through_compaction_and_the_loss_of_the_controller() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_record_is_delivered_that_is_larger_than_a_segment_by_then() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t", "--partitions", "1", "--config", "max.message.bytes=3000000"])

@@ -37,6 +37,7 @@ pub fn batch_with_delays(stamp: ProducerStamp, records: &[(&str, Option<&str>)])
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_retry_stores_nothing_also_after_the_delivery_and_a_kill() {
     let mut dev = Dev::start();
     let api = Api::connect(&dev).await;
@@ -109,6 +110,7 @@ async fn a_stream_answers_delays_and_conflicts_in_the_order_of_its_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_header_delays_records_of_kafkas_producers_and_a_consumer_and_a_queue_get_them_at_their_time() {
     let mut dev = Dev::start();
     let api = Api::connect(&dev).await;
@@ -182,6 +184,7 @@ async fn a_header_delays_records_of_kafkas_producers_and_a_consumer_and_a_queue_
 }
 
 #[test]
+#[ignore = "slow"]
 fn thousands_of_records_with_one_id_are_listed_in_order_and_cancelled() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();

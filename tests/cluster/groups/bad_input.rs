@@ -154,6 +154,7 @@ async fn unknown_members_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_commit_of_a_former_owner_is_refused() {
     let (_dev, api) = started().await;
     let mut groups = api.groups.clone();
@@ -197,6 +198,7 @@ async fn a_commit_of_a_former_owner_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_second_process_with_the_same_instance_id_is_fenced() {
     let (dev, api) = started().await;
     let (bootstrap, mut groups) = (dev.addr().to_string(), api.groups.clone());

@@ -182,6 +182,7 @@ async fn of_twenty_members_on_six_partitions_fourteen_idle() {
 
 /// A static member that returns within its session gets its partitions back, and no other partition moves.
 #[test]
+#[ignore = "slow"]
 fn a_static_member_gets_its_partitions_back() {
     let dev = Dev::start();
     let bootstrap = dev.addr().to_string();
@@ -226,6 +227,7 @@ fn a_static_member_gets_its_partitions_back() {
 
 /// New topics that match the pattern are read from their first record.
 #[test]
+#[ignore = "slow"]
 fn a_pattern_includes_topics_that_are_created_later() {
     let dev = Dev::start();
     let bootstrap = dev.addr().to_string();

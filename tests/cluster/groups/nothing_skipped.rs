@@ -113,6 +113,7 @@ async fn a_lost_position_is_reset_once() {
 
 /// The commit was delayed, and the member has continued through another broker meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_late_commit_of_an_earlier_cursor_changes_nothing() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

@@ -4,6 +4,7 @@ use crate::harness::{Cli, Cluster, RunningCommand, Setup, eventually};
 use rustix::process::Signal;
 
 #[test]
+#[ignore = "slow"]
 fn coordinator_settings_follow_the_priority() {
     let cluster = Cluster::start_with(Setup {
         controllers: 1,

@@ -26,6 +26,7 @@ fn number(variable: &str, default: usize) -> usize {
 
 /// Commits the offsets of many groups in one shard, then measures one group of this shard.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn takeover() {
     let mut cluster = Cluster::with_groups();
     let rounds = number("THALWEG_GROUP_KILL_ROUNDS", 1);

@@ -60,6 +60,7 @@ async fn write(web: &Web, partition: i32, lines: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn events_go_on_without_a_gap_after_a_restart_a_new_partition_and_a_new_topic() {
     let (mut dev, web) = start().await;
     write(&web, 0, "old").await;

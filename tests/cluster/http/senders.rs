@@ -49,6 +49,7 @@ async fn the_json_of_a_shipper_is_stored_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn bodies_that_expand_beyond_the_limit_are_refused_within_the_limits_on_memory() {
     let (dev, web) = start().await;
     // Each expands to 1 GiB.

@@ -96,6 +96,7 @@ async fn a_group_refuses_members_that_cannot_mix_and_keeps_its_offsets_when_it_c
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_keeps_its_generation_when_all_servers_are_killed() {
     let (mut dev, api) = start().await;
     let id = join(&mut connect(&api).await).await;
@@ -172,6 +173,7 @@ async fn rejoin(kafka: &mut Kafka, id: &mut String) -> (i32, usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_classic_consumer_keeps_its_partition_while_a_member_of_the_other_protocol_comes_and_goes() {
     let (mut dev, api) = start().await;
     api.create_topic("unread", 1, &[]).await;

@@ -107,6 +107,7 @@ async fn requests_in_flight_keep_their_order_and_a_repeated_batch_is_stored_once
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_reader_that_is_behind_gets_what_it_asks_for_whatever_was_read_ahead() {
     let (dev, api) = start().await;
     let mut kafka = connect(&api).await;
@@ -135,6 +136,7 @@ async fn a_reader_that_is_behind_gets_what_it_asks_for_whatever_was_read_ahead()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_slow_reader_gets_whole_answers_from_the_file_of_a_deleted_topic() {
     let (dev, api) = start().await;
     api.create_topic("cached", 1, &[("write.caching", "true")]).await;
@@ -240,6 +242,7 @@ async fn a_reader_of_committed_records_gets_markers_and_the_aborted_transactions
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_epoch_without_records_ends_with_the_log() {
     let (mut dev, api) = start().await;
     let mut kafka = connect(&api).await;

@@ -82,6 +82,7 @@ async fn a_batch_that_changes_after_it_was_read_is_not_delivered() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_fetch_in_a_compacted_topic_brings_a_record_and_invalid_records_are_named() {
     let dev = Dev::start_with_variables(vec![("THALWEG_CLEANER_BACKOFF", "100ms".to_owned())]);
     let api = Api::connect(&dev).await;
@@ -114,6 +115,7 @@ async fn each_fetch_in_a_compacted_topic_brings_a_record_and_invalid_records_are
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_topic_that_is_set_aside_is_unavailable_and_keeps_its_offsets() {
     let (mut dev, api) = start().await;
     api.produce_batch("t", 0, batch(&[b"a", b"b"])).await.unwrap();

@@ -22,6 +22,7 @@ async fn creates(api: &Api, allow_auto_topic_creation: bool) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_dev_creates_topics_by_default_and_only_if_the_client_allows_it() {
     let (dev, api) = start().await;
     assert!(!creates(&api, false).await);

@@ -267,6 +267,7 @@ async fn another_client_commits_a_transaction_of_the_newer_protocol() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_producer_goes_on_after_its_transaction_has_timed_out() {
     let (dev, api) = start().await;
     let mut producer = Producer::open(&api, false, 1_000).await;

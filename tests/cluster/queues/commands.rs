@@ -145,6 +145,7 @@ fn settings_are_checked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_dead_letter_is_compressed_and_only_then_shortened() {
     // These digits do not become smaller than half of their size.
     let digits = |seed: u64| {

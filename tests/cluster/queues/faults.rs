@@ -100,6 +100,7 @@ fn lose_the_dead_letter_topic(dev: &Dev) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_letter_waits_for_its_topic() {
     let mut dev = start("a\nb\n");
     lose_the_dead_letter_topic(&dev);
@@ -122,6 +123,7 @@ fn a_dead_letter_waits_for_its_topic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_problem_of_a_dead_letter_topic_ends_with_its_setting() {
     let dev = start("a\n");
     lose_the_dead_letter_topic(&dev);

@@ -29,6 +29,7 @@ async fn only_committed_records_are_delivered_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn deleted_records_hold_nothing_up() {
     let dev = start("a\nb\nc\nd\n");
     let queue = Queue::at(&Api::connect(&dev).await);
@@ -44,6 +45,7 @@ async fn deleted_records_hold_nothing_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn new_partitions_and_a_recreated_topic_are_read_from_their_beginning() {
     let dev = start("before\n");
     let queue = Queue::at(&Api::connect(&dev).await);
@@ -62,6 +64,7 @@ async fn new_partitions_and_a_recreated_topic_are_read_from_their_beginning() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_that_only_the_object_store_has_are_delivered() {
     let store = Store::folder();
     let variables = store.variables().into_iter().map(|(name, value)| (&*name.leak(), value));

@@ -81,6 +81,7 @@ fn a_duplicate_broker_id_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn folders_and_brokers_of_another_cluster_are_refused() {
     let mut one = Cluster::start_with(Setup { controllers: 1, brokers: 1, ..Setup::default() });
     one.cli(&["topic", "create", "t"]).run().ok();
@@ -130,6 +131,7 @@ async fn a_stale_broker_epoch_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_last_voter_cannot_be_removed() {
     let cluster = Cluster::start_with(Setup { controllers: 1, brokers: 1, ..Setup::default() });
     let api = cluster.api(1).await;

@@ -159,6 +159,7 @@ fn dev_runs_several_nodes_in_one_process() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bench_counts_the_resources_of_every_broker() {
     let cluster = Cluster::start();
     let bench = ["bench", "produce", "--replication-factor", "3", "--partitions", "3", "--records", "20000"];

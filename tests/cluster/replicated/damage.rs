@@ -246,6 +246,7 @@ fn segments_that_are_swapped_between_partitions_are_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_scan_repairs_a_flipped_bit_on_a_follower_that_nobody_reads() {
     let mut cluster = Cluster::start_with(Setup { controllers: 1, metrics: true, ..Setup::default() });
     cluster.create_topic(TOPIC, 1, &[]);

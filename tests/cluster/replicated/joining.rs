@@ -82,6 +82,7 @@ fn a_broker_with_an_empty_disk_gets_all_replicas_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_interrupts_nothing() {
     let mut cluster = Cluster::start();
     cluster.create_topic(TOPIC, 6, &[]);

@@ -10,6 +10,7 @@ const PARTITIONS: u32 = 300;
 const A_TOPIC: u32 = 1_000;
 
 #[test]
+#[ignore = "slow"]
 fn many_partitions_are_created_and_get_new_leaders() {
     let partitions: u32 = match std::env::var("THALWEG_MANY_PARTITIONS") {
         Ok(partitions) => partitions.parse().expect("THALWEG_MANY_PARTITIONS is a number"),

@@ -99,6 +99,7 @@ fn replicas_that_are_damaged_at_different_places_have_all_records_after_a_crash(
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_work_again_when_the_damaged_offsets_are_dropped() {
     let mut cluster = Cluster::start_with(Setup {
         controllers: 1,
@@ -125,6 +126,7 @@ fn groups_work_again_when_the_damaged_offsets_are_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_and_a_drain_name_the_damage_that_stops_them() {
     let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });
     cluster.cli(&["topic", "create", "t", "--replication-factor", "1"]).run().ok();

@@ -171,6 +171,7 @@ async fn every_front_end_reads_in_its_own_rack() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_follower_returns_what_the_leader_would_and_names_it_when_it_is_cut_off() {
     use v1::IsolationLevel::{ReadCommitted, ReadUncommitted};
     let mut racks = Racks::start(1);

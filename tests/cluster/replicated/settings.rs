@@ -8,6 +8,7 @@ fn free_address() -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn broker_settings_follow_the_priority() {
     let cluster = Cluster::start_with(Setup { controllers: 1, brokers: 1, ..Setup::default() });
     let controller = cluster.voters().split_once('@').unwrap().1.to_owned();

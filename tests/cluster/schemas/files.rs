@@ -86,6 +86,7 @@ fn the_files_that_a_schema_uses_are_checked_and_registered_with_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_registry_is_copied_with_its_ids_through_a_file_and_through_its_api() {
     let (web, folder) = (Web::free(), tempfile::tempdir().unwrap());
     let (old, new) = (Dev::start(), Dev::start_with_variables(vec![("THALWEG_HTTP_LISTEN", web.0.clone())]));

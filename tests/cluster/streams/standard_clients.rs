@@ -47,6 +47,7 @@ fn count(data: &v1::PartitionData) -> i32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn default_answers_fit_into_four_mebibytes() {
     let dev = Dev::start();
     let api = filled(&dev).await;

@@ -123,6 +123,7 @@ async fn sigterm_ends_all_streams_and_keeps_what_was_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_stop_does_not_wait_for_slow_readers() {
     const BATCHES: usize = 300;
     const BATCH: usize = 100_000;

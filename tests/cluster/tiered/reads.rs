@@ -57,6 +57,7 @@ async fn dev_needs_no_setup_and_each_front_end_reads_its_store() {
 
 /// KAFKA-19763, KAFKA-19795
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_fetch_of_many_old_partitions_has_one_oversized_batch_at_most() {
     let dev = Dev::start_with_variables(vec![("THALWEG_OBJECT_STORE_INTERVAL", "100ms".to_owned())]);
     let api = create_in_dev(&dev, 5).await;

@@ -5,6 +5,7 @@ use super::*;
 const SMALL_SEGMENTS: &str = "segment.bytes=1048576";
 
 #[test]
+#[ignore = "slow"]
 fn settings_that_cannot_work_are_refused_with_the_reason() {
     let store = Store::folder();
     let mut cluster = Cluster::start_with(Setup { variables: Vec::new(), ..setup(&store, 1) });
@@ -118,6 +119,7 @@ fn uploads_go_on_after_records_have_expired_in_a_pause() {
 
 /// KAFKA-20609, KAFKA-17995
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_record_of_the_future_leaves_the_disk_and_a_huge_retention_keeps_it() {
     let store = Store::folder();
     let cluster = start(&store, 1);

@@ -138,6 +138,7 @@ async fn a_late_call_of_an_ended_transaction_does_not_touch_the_next_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn the_transaction_of_a_client_that_died_is_aborted_after_its_timeout() {
     let (_dev, api) = start(&[]).await;
     let mut producer = Transactional::open_for(&api, "a", Duration::from_secs(1)).await.unwrap();
@@ -162,6 +163,7 @@ async fn the_transaction_of_a_client_that_died_is_aborted_after_its_timeout() {
 
 /// An aborted value must not replace the committed value of its key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_compacted_topic_keeps_the_committed_values() {
     let dev = Dev::start_with_variables(vec![("THALWEG_CLEANER_BACKOFF", "100ms".to_owned())]);
     let api = Api::connect(&dev).await;

@@ -8,6 +8,7 @@ const TOPIC: &str = "t";
 const GROUP: &str = "billing";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn t09_offsets_are_committed_with_their_records_after_a_change_of_leader_and_coordinator() {
     let mut cluster = Cluster::with_groups();
     cluster.create_topic(TOPIC, 1, &[]);

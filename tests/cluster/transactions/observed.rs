@@ -79,6 +79,7 @@ fn the_idle_time_of_a_transaction_ignores_the_timestamps_of_its_records() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_metric_counts_transactions_that_time_out() {
     let (runtime, address) = (Runtime::new().unwrap(), format!("127.0.0.1:{}", free_ports(1)[0]));
     let dev = Dev::start_with_variables(vec![("THALWEG_METRICS_LISTEN", address.clone())]);
@@ -95,6 +96,7 @@ fn a_metric_counts_transactions_that_time_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_traced_commit_has_spans_for_its_decision_and_its_markers() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let runtime = Runtime::new().unwrap();

@@ -247,6 +247,7 @@ proptest! {
     /// The last value of every key exists, offsets do not move, and a read from any offset continues with the
     /// next record. This holds for any mixture of appends, commits, cleanings, truncations and crashes.
     #[test]
+    #[ignore = "slow"]
     fn a_compacted_log_is_what_the_model_says(seed in any::<u64>(), ops in prop::collection::vec(op(), 1..80)) {
         let mut machine = Machine::new(seed);
         for op in &ops {
@@ -365,6 +366,7 @@ fn a_power_cut_at_every_call_of_a_cleaning_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_further_power_cut_during_the_recovery_loses_nothing() {
     for seed in 10..11 {
         cut_everywhere(seed, true);

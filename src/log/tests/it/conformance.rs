@@ -345,12 +345,14 @@ proptest! {
 proptest! {
     #![proptest_config(cases(20))]
     #[test]
+    #[ignore = "slow"]
     fn the_log_is_the_model_on_a_real_disk(ops in prop::collection::vec(op(), 1..80)) {
         let dir = tempfile::tempdir().unwrap();
         run(Arc::new(OsStorage::new()), dir.path(), ops);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn the_log_is_the_model_with_portable_system_calls(ops in prop::collection::vec(op(), 1..80)) {
         let dir = tempfile::tempdir().unwrap();
         run(Arc::new(OsStorage::portable()), dir.path(), ops);

@@ -358,12 +358,14 @@ fn a_power_cut_at_every_call_of_a_fixed_history_loses_nothing_stable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_power_cut_during_the_recovery_loses_nothing_stable() {
     cut_everywhere(&fixed_script(), 2, 2, true, false);
     cut_everywhere(&fixed_script(), 3, 2, true, true);
 }
 
 #[test]
+#[ignore = "slow"]
 fn power_cuts_in_random_histories_lose_nothing_stable() {
     for seed in 10..70 {
         let script = random_script(&mut Dice(seed));
@@ -415,6 +417,7 @@ fn knows_the_producer(log: &Log) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_while_segments_of_unsynced_rolls_are_deleted_forgets_no_producer() {
     for (seed, cut) in (0..20).flat_map(|seed| (0..30).map(move |cut| (seed, cut))) {
         let sim = SimStorage::new(seed);

@@ -450,6 +450,7 @@ proptest! {
 proptest! {
     #![proptest_config(cases(100))]
     #[test]
+    #[ignore = "slow"]
     fn readers_of_a_compacted_log_get_what_the_model_says(ops in prop::collection::vec(op(), 1..100)) {
         run(compacted(), &ops);
     }

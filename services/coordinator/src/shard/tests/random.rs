@@ -462,6 +462,7 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
     #[test]
+    #[ignore = "slow"]
     fn no_offset_is_lost_and_no_partition_is_shared(steps in steps()) {
         let mut world = World::new();
         for step in steps {

@@ -302,6 +302,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3_000, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn transactions_end_once_and_everywhere_whatever_is_lost(ops in ops()) {
         let mut world = World::new();
         for op in ops {

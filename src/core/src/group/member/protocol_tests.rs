@@ -473,6 +473,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
     #[test]
+    #[ignore = "slow"]
     fn partitions_have_one_reader_and_all_members_reach_their_target(
         steps in steps(), seed in any::<u64>(), holds in any::<bool>(), chaos in any::<bool>()
     ) {

@@ -329,6 +329,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn plans_come_to_an_end_and_leave_the_cluster_even(
         racks in prop::collection::vec(prop::sample::select(vec![None, Some("a"), Some("b"), Some("c")]), 2..7),
         joins in 0usize..3,

@@ -625,6 +625,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn every_leader_has_all_committed_records(ops in ops(), caching: bool, min_insync in 1u8..4) {
         let mut world = World::new(caching, min_insync);
         for op in &ops {

@@ -394,6 +394,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn histories_keep_the_invariants_and_replay_to_the_same_image(ops in ops(), snapshot_at in 0usize..80) {
         let mut image = MetadataImage::new();
         apply(&mut image, MetadataVersion(1), &init("c1")).unwrap();

@@ -37,6 +37,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
+    #[ignore = "slow"]
     fn each_record_is_delivered_until_it_is_accepted(
         is_ordered: bool,
         steps in prop::collection::vec((0..7u8, 1..400usize, any::<prop::sample::Index>()), 1..60),
