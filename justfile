@@ -1,23 +1,17 @@
 # Commands for developers. `just` lists them.
 
+# All recipes use the build settings of the gate.
+set dotenv-path := ".ci/env.sh"
+
 # The tests of the whole system, on the build that `just long` uses too.
 optimised := "cargo test --release -p thalweg-tests --features planted-bugs"
 
 default:
     @just --list
 
-# Run all static checks, as in CI
+# Run the static checks that fail most often
 check:
-    cargo fmt --all -- --check
-    cargo clippy --workspace --all-targets --locked -- -D warnings
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
-    "$(scripts/tool buf)" lint
-    for released in tests/released/*.binpb; do "$(scripts/tool buf)" breaking --against "$released" || exit 1; done
-    "$(scripts/tool cargo-deny)" check bans licenses sources
-    scripts/version --check
-    scripts/licenses --check
-    scripts/lint
-    scripts/lint-clients
+    .ci/run check
 
 # Fix formatting and simple clippy warnings
 fix:
@@ -39,22 +33,29 @@ console-demo *ARGS:
     cargo build
     scripts/console-demo {{ARGS}}
 
-# Run the quick tests
-test:
-    cargo test --workspace
+# Run the quick tests, or those whose names contain a filter: `just test queues`
+test *ARGS:
+    cargo test --workspace --no-fail-fast {{ARGS}}
 
-# Run the slow tests, the checks and the examples too, as CI does
-gate:
-    .ci/run
+# Build and run only one crate's unit tests, also the slow ones: `just unit thalweg-core queue`
+unit crate *FILTER:
+    cargo test --lib -p thalweg-features -p {{crate}} -- --include-ignored {{FILTER}}
 
-# Run the remaining tests, on a release build
-long:
-    .ci/long
+# Run all that CI runs, or some steps: `just gate clippy slow-tests`, `just gate --list`
+gate *STEPS:
+    .ci/run {{STEPS}}
+
+# Run the remaining tests on a release build, or some steps: `just long planted-bugs`
+long *STEPS:
+    .ci/long {{STEPS}}
+
+# Build the optimised program of `just long` for a trial, and print its path
+build-optimised:
+    @scripts/build-optimised
 
 # Run all benchmarks against new servers, or those with these names: `just bench tls groups`
 bench *ARGS:
-    cargo build --release
-    scripts/bench {{ARGS}}
+    program="${THALWEG_BINARY:-$(scripts/build-optimised)}" && THALWEG_BINARY="$program" scripts/bench {{ARGS}}
 
 # Run the micro-benchmarks of record batches, the metadata and the log
 micro-bench:
@@ -67,7 +68,7 @@ check-image:
 
 # Run the property tests with other random inputs than CI: `just properties 7`
 properties seed:
-    PROPTEST_RNG_SEED={{seed}} cargo test --workspace --lib --tests
+    PROPTEST_RNG_SEED={{seed}} cargo test --workspace --exclude thalweg-tests --lib --tests -- --include-ignored --skip openssl_tests
 
 # Run a fuzz target (needs a nightly toolchain and cargo-fuzz)
 fuzz target="batch_check" seconds="60":
