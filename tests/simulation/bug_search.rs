@@ -38,7 +38,10 @@ impl Search {
     }
 
     fn fail(&self, bug: Bug, reason: &str) {
-        self.failures.lock().unwrap().push(format!("{}: {reason}", bug.name()));
+        self.failures
+            .lock()
+            .expect("no search panics under the lock")
+            .push(format!("{}: {reason}", bug.name()));
     }
 
     /// Runs a plan with its bug, and then its control if the bug's anomaly appears.
@@ -49,7 +52,13 @@ impl Search {
             return Verdict::Missed;
         };
         let control = Plan { planted: None, ..plan.clone() };
-        let cached = Arc::clone(self.controls.lock().unwrap().entry(control.encode()).or_default());
+        let cached = Arc::clone(
+            self.controls
+                .lock()
+                .expect("no search panics under the lock")
+                .entry(control.encode())
+                .or_default(),
+        );
         let Some(anomaly) = cached.get_or_init(|| (self.run)(&control)).anomalies.first() else {
             println!("{}, seed {}: {found}", bug.name(), plan.seed);
             return Verdict::Found;
@@ -98,7 +107,7 @@ fn every_planted_bug_is_found() {
         Err(_) => Bug::ALL.to_vec(),
     };
     let waiting = Mutex::new(bugs.into_iter());
-    let next_bug = || waiting.lock().unwrap().next();
+    let next_bug = || waiting.lock().expect("no search panics under the lock").next();
     let search = Search::new(child::run);
     let work = || {
         while let Some(bug) = next_bug() {
@@ -135,20 +144,30 @@ mod tests {
     fn a_loss_from_the_disabled_safeguards_does_not_count() {
         let search = Search::new(|plan| loss_if(plan.safeguards_disabled));
         assert_eq!(search.find(BUG), None);
-        assert!(search.failures.lock().unwrap().last().unwrap().contains("no seed finds"));
+        assert!(
+            search
+                .failures
+                .lock()
+                .expect("no search panics under the lock")
+                .last()
+                .unwrap()
+                .contains("no seed finds")
+        );
     }
 
     #[test]
     fn another_seed_with_a_clean_control_counts() {
         let search = Search::new(|plan| loss_if(plan.planted.is_some() && plan.seed == LAST_SEED));
         assert_eq!(search.find(BUG).unwrap().seed, LAST_SEED);
-        assert_eq!(*search.failures.lock().unwrap(), [""; 0]);
+        assert_eq!(*search.failures.lock().expect("no search panics under the lock"), [""; 0]);
     }
 
     #[test]
     fn a_stored_seed_with_a_failing_control_is_reported_and_replaced() {
         let search = Search::new(|plan| loss_if(plan.planted.is_some() || plan.safeguards_disabled));
         assert!(!search.find(BUG).unwrap().safeguards_disabled);
-        assert!(search.failures.lock().unwrap()[0].contains("the stored seed"));
+        assert!(
+            search.failures.lock().expect("no search panics under the lock")[0].contains("the stored seed")
+        );
     }
 }

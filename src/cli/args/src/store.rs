@@ -2,7 +2,6 @@
 
 use crate::values::key_value;
 use clap::Subcommand;
-use clap::builder::FalseyValueParser;
 
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {

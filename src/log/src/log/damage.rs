@@ -15,7 +15,6 @@ use crate::error::{ReadError, StorageError};
 use crate::leader_epoch::LeaderEpochs;
 use crate::producer_state::ProducerStates;
 use crate::segment::{BatchScan, CleanedSegment, IntactBatches, Segment};
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -13,7 +13,6 @@ use crate::reclaim::Reclaimer;
 use crate::segment::Segment;
 use crate::storage::LogFile;
 use parking_lot::MutexGuard;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use thalweg_core::Offset;

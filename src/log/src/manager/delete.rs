@@ -9,7 +9,6 @@ use crate::log::Log;
 use crate::reclaim::{self, Reclaimer};
 use crate::segment::LOG_EXTENSION;
 use crate::storage::{OpenMode, Storage};
-use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;

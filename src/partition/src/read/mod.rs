@@ -105,7 +105,7 @@ async fn read_from_disk(
         let _ = tokio::time::timeout(KEPT_FOR_READER, taken).await;
     });
     let (result, _not_taken) = done.await.ok()?;
-    result.upgrade()?.lock().ok()?.take()
+    result.upgrade()?.lock().take()
 }
 
 fn read_blocking(partition: &Partition, wanted: Read) -> Result<Batches, ApiError> {

@@ -161,7 +161,7 @@ impl Fixture {
     fn fail_over(&mut self) {
         self.shard = Shard::new(PartitionId(0), GroupConfig::default());
         for record in &self.log {
-            let (key, value) = record.encode();
+            let (key, value) = record.clone().encode();
             self.shard.replay(&key, value.as_deref()).unwrap();
         }
         self.shard.start(self.now);
