@@ -4,8 +4,14 @@ use crate::access::{AccessConfig, AccessMode};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+pub use thalweg_cluster_logs::config::{
+    BrokerLimits, DEFAULT_FETCH_ANSWERS_BYTES, DEFAULT_FETCH_SESSIONS_BYTES, DEFAULT_HALF_RECEIVED_BYTES,
+    DEFAULT_IN_FLIGHT_BYTES, DEFAULT_MAX_CHUNK_BYTES, DEFAULT_MAX_FETCH_BYTES, DEFAULT_MAX_INFLATED_BYTES,
+    DEFAULT_MAX_REQUEST_BYTES, DEFAULT_PARTITION_FETCH_BYTES, DEFAULT_STREAM_IN_FLIGHT_BYTES,
+    DEFAULT_STREAM_IN_FLIGHT_REQUESTS,
+};
+use thalweg_cluster_logs::config::{Intervals, LogsConfig};
 use thalweg_core::backoff::Backoff;
-use thalweg_core::config::catalogue::MAX_MESSAGE_BYTES;
 use thalweg_core::{BrokerId, ClusterId, TopicName};
 pub use thalweg_partition::upkeep::{
     CleanerConfig, DEFAULT_CLEANER_BACKOFF, DEFAULT_CLEANER_THREADS, MAX_CLEANER_THREADS,
@@ -17,9 +23,6 @@ use thalweg_tier::StoreLocation;
 /// How many bytes of stored records are checked each second, unless another rate is configured.
 pub const DEFAULT_SCAN_RATE: u64 = 8 << 20;
 pub use thalweg_partition::DEFAULT_MAX_UNSYNCED_BYTES;
-/// The default of [`BrokerLimits::fetch_sessions_bytes`].
-pub const DEFAULT_FETCH_SESSIONS_BYTES: usize = 128 << 20;
-
 /// All settings of a broker.
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
@@ -191,6 +194,18 @@ impl BrokerConfig {
         }
     }
 
+    /// The settings that the logs and the features need.
+    pub(crate) fn of_logs(&self) -> LogsConfig {
+        let BrokerIntervals { controller_call, answer_grace, marker_delay, metadata_wait, .. } =
+            self.intervals;
+        LogsConfig {
+            node_id: self.node_id,
+            rack: self.rack.clone(),
+            limits: self.limits,
+            intervals: Intervals { controller_call, answer_grace, marker_delay, metadata_wait },
+        }
+    }
+
     /// Checks everything that can be checked without access to disks or the network.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let wrong = |setting, problem| Err(ConfigError { setting, problem });
@@ -227,7 +242,9 @@ impl BrokerConfig {
         if self.store.is_default && self.store.location.is_none() {
             return wrong("store.is_default", "needs an object store".to_owned());
         }
-        self.limits.validate()?;
+        if let Some(setting) = self.limits.first_zero() {
+            return wrong(setting, "must be above 0".to_owned());
+        }
         self.replication.validate()?;
         self.cleaner.validate().map_err(|(setting, problem)| ConfigError { setting, problem })?;
         self.intervals.validate()
@@ -242,118 +259,6 @@ pub struct ConfigError {
     pub setting: &'static str,
     /// What is wrong with the value.
     pub problem: String,
-}
-
-/// The largest message that the broker reads, in bytes: the largest batch that a topic can allow, and the
-/// fields around it.
-pub const DEFAULT_MAX_REQUEST_BYTES: usize = MAX_MESSAGE_BYTES as usize + 64 * 1024;
-/// The largest message without records that the broker reads, in bytes.
-const MAX_CONTROL_REQUEST_BYTES: usize = 8 * 1024 * 1024 + 64 * 1024;
-/// The most bytes of produce requests that are appended and not yet acknowledged, over all connections.
-pub const DEFAULT_IN_FLIGHT_BYTES: usize = 128 * 1024 * 1024;
-/// The most bytes of incomplete requests, over all connections.
-pub const DEFAULT_HALF_RECEIVED_BYTES: usize = 64 * 1024 * 1024;
-/// The most bytes in flight on one produce stream.
-pub const DEFAULT_STREAM_IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
-/// The most requests on one produce stream that are appended and not yet acknowledged.
-pub const DEFAULT_STREAM_IN_FLIGHT_REQUESTS: usize = 4096;
-/// The most bytes that one batch may have when it is decompressed.
-pub const DEFAULT_MAX_INFLATED_BYTES: usize = 64 * 1024 * 1024;
-/// The most bytes in the answer to one Fetch.
-pub const DEFAULT_MAX_FETCH_BYTES: usize = 50 * 1024 * 1024;
-/// The most bytes that the answers to Fetch, Poll and calls about groups hold in memory, over all
-/// connections, from the read until they are sent.
-pub const DEFAULT_FETCH_ANSWERS_BYTES: usize = 256 * 1024 * 1024;
-/// How many bytes one Fetch reads from one partition if the request does not set a limit.
-pub const DEFAULT_PARTITION_FETCH_BYTES: usize = 1024 * 1024;
-/// The most bytes in one message of a FetchStream.
-pub const DEFAULT_MAX_CHUNK_BYTES: usize = 8 * 1024 * 1024;
-
-/// The limits on what callers may ask for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BrokerLimits {
-    /// The largest message that the broker reads, in bytes. It must be larger than the `max.message.bytes` of
-    /// every topic.
-    pub max_request_bytes: usize,
-    /// The most bytes of produce requests in flight, over all connections. Beyond it, the broker stops
-    /// reading produce streams and refuses unary calls with `THROTTLED`.
-    pub in_flight_bytes: usize,
-    /// The most bytes of incomplete requests, over all connections. Beyond it, the broker reads only
-    /// one incomplete request at a time, and refuses those that take longer than 5 s with `THROTTLED`. Beyond
-    /// twice this limit, it refuses all but small requests at once.
-    pub half_received_bytes: usize,
-    /// The most bytes of requests in flight on one produce stream. Beyond it, the broker stops reading the
-    /// stream.
-    pub stream_in_flight_bytes: usize,
-    /// The most requests in flight on one produce stream. Beyond it, the broker stops reading the stream.
-    pub stream_in_flight_requests: usize,
-    /// The most bytes that one batch may have when it is decompressed. Larger batches are refused.
-    pub max_inflated_bytes: usize,
-    /// The most bytes in the answer to one Fetch.
-    pub max_fetch_bytes: usize,
-    /// The most bytes that the answers to Fetch, Poll and calls about groups hold in memory, over all
-    /// connections, from the read until they are sent. Beyond it, answers carry less data or are refused with
-    /// `THROTTLED`. Small answers about groups are never refused.
-    pub fetch_answers_bytes: usize,
-    /// The most bytes of all fetch sessions of Kafka's clients. One caller gets a quarter. Beyond it, clients fetch
-    /// without a session.
-    pub fetch_sessions_bytes: usize,
-    /// The most bytes of all reads from the disks, until their readers take them. Beyond it, these reads wait. Reads from
-    /// the page cache do not.
-    pub disk_reads_bytes: usize,
-    /// From this number of partitions on, the broker watches those of a member between its polls.
-    pub min_watched_partitions: usize,
-    /// How many bytes one Fetch reads from one partition if the request does not set a limit.
-    pub partition_fetch_bytes: usize,
-    /// The most bytes in one message of a FetchStream.
-    pub max_chunk_bytes: usize,
-}
-
-impl Default for BrokerLimits {
-    fn default() -> BrokerLimits {
-        BrokerLimits {
-            max_request_bytes: DEFAULT_MAX_REQUEST_BYTES,
-            in_flight_bytes: DEFAULT_IN_FLIGHT_BYTES,
-            half_received_bytes: DEFAULT_HALF_RECEIVED_BYTES,
-            stream_in_flight_bytes: DEFAULT_STREAM_IN_FLIGHT_BYTES,
-            stream_in_flight_requests: DEFAULT_STREAM_IN_FLIGHT_REQUESTS,
-            max_inflated_bytes: DEFAULT_MAX_INFLATED_BYTES,
-            max_fetch_bytes: DEFAULT_MAX_FETCH_BYTES,
-            fetch_answers_bytes: DEFAULT_FETCH_ANSWERS_BYTES,
-            fetch_sessions_bytes: DEFAULT_FETCH_SESSIONS_BYTES,
-            disk_reads_bytes: 256 << 20,
-            min_watched_partitions: 32,
-            partition_fetch_bytes: DEFAULT_PARTITION_FETCH_BYTES,
-            max_chunk_bytes: DEFAULT_MAX_CHUNK_BYTES,
-        }
-    }
-}
-
-impl BrokerLimits {
-    /// The largest message without records that the broker reads, in bytes.
-    pub(crate) fn max_control_request_bytes(&self) -> usize {
-        self.max_request_bytes.min(MAX_CONTROL_REQUEST_BYTES)
-    }
-
-    fn validate(&self) -> Result<(), ConfigError> {
-        let all = [
-            ("limits.max_request_bytes", self.max_request_bytes),
-            ("limits.in_flight_bytes", self.in_flight_bytes),
-            ("limits.half_received_bytes", self.half_received_bytes),
-            ("limits.stream_in_flight_bytes", self.stream_in_flight_bytes),
-            ("limits.stream_in_flight_requests", self.stream_in_flight_requests),
-            ("limits.max_inflated_bytes", self.max_inflated_bytes),
-            ("limits.max_fetch_bytes", self.max_fetch_bytes),
-            ("limits.fetch_answers_bytes", self.fetch_answers_bytes),
-            ("limits.disk_reads_bytes", self.disk_reads_bytes),
-            ("limits.partition_fetch_bytes", self.partition_fetch_bytes),
-            ("limits.max_chunk_bytes", self.max_chunk_bytes),
-        ];
-        match all.iter().find(|(_, value)| *value == 0) {
-            Some((setting, _)) => Err(ConfigError { setting, problem: "must be above 0".to_owned() }),
-            None => Ok(()),
-        }
-    }
 }
 
 /// The default of `replica.lag.time.max.ms`.

@@ -114,9 +114,6 @@ macro_rules! declare {
 pub trait Operations: Send + Sync {
     with_api_operations!(declare);
 
-    /// Checks a batch against the schemas of its topic. Each batch must pass this before it is appended.
-    fn validate<'a>(&'a self, batch: &'a BatchToWrite<'a>) -> BoxFuture<'a, Result<(), ApiError>>;
-
     /// Appends batches to partitions that the broker leads. With `replicated_within`,
     /// the caller waits for the in-sync replicas for at most that time.
     fn append<'a>(

@@ -277,26 +277,15 @@ async fn append(
             },
         )
     });
-    let (mut valid, mut results) = (Vec::new(), Vec::new());
-    for batch in Vec::from_iter(all) {
-        let result = operations.validate(&batch).await;
-        valid.extend(result.is_ok().then_some(batch));
-        results.push(result);
-    }
-    let appended = match transactional_id {
-        None => operations.append(valid, (*acks == -1).then_some(*timeout)).await,
+    let batches = Vec::from_iter(all);
+    match transactional_id {
+        None => operations.append(batches, (*acks == -1).then_some(*timeout)).await,
         Some(id) => {
             operations
-                .append_in_transaction(TransactionalWrite { id, only_verifies, batches: valid }, *timeout)
+                .append_in_transaction(TransactionalWrite { id, only_verifies, batches }, *timeout)
                 .await
         }
-    };
-    let mut appended = appended.into_iter();
-    Vec::from_iter(
-        results
-            .into_iter()
-            .map(|result| result.and_then(|()| appended.next().expect("each batch has a result"))),
-    )
+    }
 }
 
 /// Appends the batches of a request. The returned future waits for their acknowledgements.

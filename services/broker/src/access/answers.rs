@@ -1,7 +1,6 @@
 //! Removes from answers what the caller may not see.
 
 use super::Access;
-use super::requests;
 use thalweg_core::access::Operation::{Describe, Read};
 use thalweg_core::access::Resource;
 use thalweg_core::group::classic::{CONSUMER_PROTOCOL_TYPE, ConsumerSubscription};
@@ -155,7 +154,7 @@ impl FilteredAnswer for v1::DescribeQueueResponse {
 impl FilteredAnswer for v1::ReceiveResponse {
     /// The caller may have lost a right or its credential while the call waited for records.
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
-        requests::topics(access, Read, self.deliveries.iter().map(|delivery| &delivery.topic))
+        access.check_topics(Read, self.deliveries.iter().map(|delivery| &delivery.topic))
     }
 }
 
@@ -208,7 +207,7 @@ impl FilteredAnswer for v1::DescribeTransactionsResponse {
 impl FilteredAnswer for v1::FetchResponse {
     /// The caller may have lost a right or its credential while the call waited for records.
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
-        requests::topics(access, Read, self.partitions.iter().map(|data| &data.topic))
+        access.check_topics(Read, self.partitions.iter().map(|data| &data.topic))
     }
 }
 

@@ -2,11 +2,11 @@
 //! the target `thalweg_audit`.
 
 use super::request_text::shorten;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, Token};
 use thalweg_proto::ApiError;
@@ -233,7 +233,7 @@ impl Drop for Audit {
 
 impl Events {
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     /// Counts the event with this hash. `None` if an equal one was logged a short time ago.

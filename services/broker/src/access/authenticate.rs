@@ -1,9 +1,10 @@
 //! [`AccessControl`]: authenticates callers.
 
+use super::Access;
 use super::audit::Audit;
 use super::config::{AccessConfig, AccessMode, SecretHash};
 use super::quota::QuotaUsages;
-use super::rights::{Access, Limited};
+use super::rights::Limited;
 use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;

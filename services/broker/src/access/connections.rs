@@ -1,7 +1,8 @@
 //! [`Connections`]: counts the open connections of one caller.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// Closed connections are removed when there are this many entries, and again when their number has doubled.
 const FIRST_CLEANUP: usize = 64;
@@ -29,7 +30,7 @@ impl OpenConnections {
 impl Connections {
     /// Counts a connection, unless `limit` others are open. Returns whether it counts now.
     pub fn admit(&self, connection: &Arc<()>, limit: u64) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let address = Arc::as_ptr(connection).addr();
         if known.connections.contains_key(&address) {
             return true;
@@ -69,6 +70,6 @@ mod tests {
         for _ in 0..10_000 {
             assert!(connections.admit(&Arc::new(()), u64::MAX));
         }
-        assert!(connections.0.lock().unwrap().connections.len() <= 200);
+        assert!(connections.0.lock().connections.len() <= 200);
     }
 }

@@ -1,7 +1,7 @@
 //! Checks the partitions that a client assigns to a FetchStream. A partition that it may not read gets an
 //! error, and the others are read.
 
-use super::rights::Access;
+use super::Access;
 use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use std::pin::Pin;

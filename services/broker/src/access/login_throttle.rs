@@ -1,9 +1,9 @@
 //! [`LoginThrottle`]: throttles logins after repeated wrong passwords for one user.
 
+use parking_lot::Mutex;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::Principal;
 use tokio::time::Instant;
@@ -82,7 +82,7 @@ impl<S: BuildHasher> LoginThrottle<S> {
 
     fn with_slot<T>(&self, user: &Principal, from: Option<IpAddr>, change: impl FnOnce(&mut Slot) -> T) -> T {
         let at = self.hasher.hash_one((user.as_str(), from)) as usize % SLOTS;
-        change(&mut self.slots.lock().unwrap_or_else(PoisonError::into_inner)[at])
+        change(&mut self.slots.lock()[at])
     }
 }
 
@@ -144,6 +144,6 @@ mod tests {
             let _ = login_throttle.begin(&user(&n.to_string()), None, now);
         }
         assert!(login_throttle.begin(&user("victim"), None, now).is_err());
-        assert_eq!(login_throttle.slots.lock().unwrap().len(), SLOTS);
+        assert_eq!(login_throttle.slots.lock().len(), SLOTS);
     }
 }

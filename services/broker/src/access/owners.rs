@@ -7,9 +7,6 @@
 use ring::hmac;
 use thalweg_core::ProducerId;
 use thalweg_core::access::Principal;
-use thalweg_core::batch::BatchHeader;
-use thalweg_proto::v1;
-use thalweg_proto::v1::produce_request::Payload;
 
 /// The bits of an id that hold the proof.
 const PROOF: i64 = ((1 << 20) - 1) << 32;
@@ -29,16 +26,6 @@ pub fn owned(key: &[u8; 16], owner: Option<&Principal>, unused: ProducerId) -> P
 /// Whether `caller` has got this id.
 pub fn is_owner(key: &[u8; 16], caller: &Principal, id: ProducerId) -> bool {
     owned(key, Some(caller), id) == id
-}
-
-/// The producer id of a request. A batch without a valid header has none, and is refused later.
-pub fn producer_of(request: &v1::ProduceRequest) -> ProducerId {
-    match &request.payload {
-        Some(Payload::RecordBatch(batch)) => {
-            BatchHeader::parse(batch).map_or(ProducerId::NONE, |header| header.producer_id)
-        }
-        _ => request.producer.map_or(ProducerId::NONE, |producer| ProducerId(producer.producer_id)),
-    }
 }
 
 #[cfg(test)]

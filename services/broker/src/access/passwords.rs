@@ -5,11 +5,12 @@ use super::login_throttle::LoginThrottle;
 use super::scram;
 use argon2::{Algorithm, Argon2, Params, Version};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use ring::hmac;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use subtle::ConstantTimeEq;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{MAX_USERS, PasswordHash, Principal, ScramKeys, ScramMechanism, User};
@@ -60,7 +61,7 @@ struct QueueSlot {
 impl Drop for QueueSlot {
     fn drop(&mut self) {
         let Some((addresses, address)) = &self.address else { return };
-        let mut addresses = addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = addresses.lock();
         match addresses.get_mut(address) {
             Some(count) if *count > 1 => *count -= 1,
             _ => {
@@ -140,7 +141,7 @@ impl Passwords {
         password: String,
     ) -> Result<(), ApiError> {
         let _turn = self.queues[self.queue_hasher.hash_one(from) as usize % QUEUES].acquire().await;
-        let right = || self.right.lock().unwrap_or_else(PoisonError::into_inner);
+        let right = || self.right.lock();
         let shown = hmac::sign(&self.key, password.as_bytes());
         let is_known = right().get(user).is_some_and(|(checked, tag)| {
             Some(checked) == known && bool::from(tag.as_ref().ct_eq(shown.as_ref()))
@@ -183,7 +184,7 @@ impl Passwords {
         let busy = || ApiError::new(ErrorCode::Throttled, "too many passwords are being checked; try again");
         let permit = Arc::clone(&self.callers).try_acquire_owned().map_err(|_| busy())?;
         if let Some(from) = from {
-            let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut addresses = self.addresses.lock();
             let count = addresses.entry(from).or_default();
             if *count >= MAX_CALLERS_OF_ADDRESS {
                 return Err(busy());
@@ -342,7 +343,7 @@ mod tests {
         assert_eq!(code(other).await, ErrorCode::Unauthenticated);
         drop(taken);
         assert_eq!(code(greedy).await, ErrorCode::Unauthenticated);
-        assert!(passwords.addresses.lock().unwrap().is_empty());
+        assert!(passwords.addresses.lock().is_empty());
     }
 
     // The clock stands still, so that no wait ends during a slow hash.

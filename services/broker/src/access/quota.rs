@@ -3,9 +3,10 @@
 use super::authenticate::AccessControl;
 use super::connections::Connections;
 use super::methods::Method;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Principal, Quota};
@@ -67,7 +68,7 @@ impl QuotaDebt {
 impl QuotaUsages {
     /// The entry of a caller.
     pub fn of(&self, principal: &Principal) -> Arc<QuotaUsage> {
-        let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.0.lock();
         if let Some(usage) = callers.get(principal) {
             return Arc::clone(usage);
         }
@@ -82,7 +83,7 @@ impl QuotaUsages {
 impl QuotaUsage {
     /// Counts what a caller has used.
     fn charge(&self, what: Use, amount: u64, per_second: u64, now: Instant) {
-        let mut paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paid = self.paid.lock();
         let earliest = now.checked_sub(SAVED).unwrap_or(now);
         let from =
             paid[what as usize].map_or(earliest, |paid| paid.with_quota(per_second, now).max(earliest));
@@ -92,7 +93,7 @@ impl QuotaUsage {
 
     /// When the caller may go on; `None`: at once.
     fn wait_until(&self, what: Use, now: Instant) -> Option<Instant> {
-        let paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
+        let paid = self.paid.lock();
         paid[what as usize].map(|paid| paid.paid_at).filter(|at| *at > now)
     }
 
@@ -247,7 +248,7 @@ mod tests {
         for n in 1..3 * MANY_CALLERS {
             quota_usages.of(&caller(n));
         }
-        assert!(quota_usages.0.lock().unwrap().len() <= MANY_CALLERS);
+        assert!(quota_usages.0.lock().len() <= MANY_CALLERS);
         assert!(Arc::ptr_eq(&open, &quota_usages.of(&caller(0))));
     }
 }

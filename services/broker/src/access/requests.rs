@@ -3,7 +3,7 @@
 //! Everything is checked before anything is looked up, so a refusal does not tell whether a resource exists.
 //! A request that names several resources needs the right on all of them.
 
-use super::Access;
+use super::{Access, ClientAccess};
 use thalweg_core::access::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
@@ -25,22 +25,6 @@ pub trait CheckedRequest {
     ///
     /// Errors: `PERMISSION_DENIED`.
     fn check(&self, access: &Access) -> Result<(), ApiError>;
-}
-
-/// Checks one right on each of these topics.
-pub(super) fn topics<'a>(
-    access: &Access,
-    operation: Operation,
-    names: impl IntoIterator<Item = &'a String>,
-) -> Result<(), ApiError> {
-    // Requests often name many partitions of one topic in a row.
-    let mut last: Option<&String> = None;
-    for name in names {
-        if last.replace(name) != Some(name) {
-            access.check(operation, Resource::topic(name))?;
-        }
-    }
-    Ok(())
 }
 
 fn groups(access: &Access, operation: Operation, ids: &[String]) -> Result<(), ApiError> {
@@ -137,12 +121,12 @@ macro_rules! by_name {
 
 by_name! {
     CreateTopicsRequest, !self.validate_only, |self, access| {
-        topics(access, Create, self.topics.iter().map(|topic| &topic.name))
+        access.check_topics(Create, self.topics.iter().map(|topic| &topic.name))
     };
-    DeleteTopicsRequest, !self.validate_only, |self, access| topics(access, Delete, &self.names);
-    DescribeTopicsRequest, false, |self, access| topics(access, Describe, &self.names);
+    DeleteTopicsRequest, !self.validate_only, |self, access| access.check_topics(Delete, &self.names);
+    DescribeTopicsRequest, false, |self, access| access.check_topics(Describe, &self.names);
     DescribeUsageRequest, false, |self, access| {
-        topics(access, Describe, &self.topics)?;
+        access.check_topics(Describe, &self.topics)?;
         if self.include_brokers { access.check(Describe, Resource::CLUSTER) } else { Ok(()) }
     };
     CreatePartitionsRequest, !self.validate_only, |self, access| access.check(Alter, Resource::topic(&self.topic));
@@ -165,7 +149,7 @@ by_name! {
         }
     };
     DeleteRecordsRequest, true, |self, access| {
-        topics(access, Delete, self.partitions.iter().map(|partition| &partition.topic))
+        access.check_topics(Delete, self.partitions.iter().map(|partition| &partition.topic))
     };
 
     ProduceRequest, false, |self, access| access.check_produce(self);
@@ -174,12 +158,12 @@ by_name! {
         id => access.check(Write, Resource::transactional_id(id)),
     };
     FetchRequest, false, |self, access| {
-        topics(access, Read, self.partitions.iter().map(|partition| &partition.topic))
+        access.check_topics(Read, self.partitions.iter().map(|partition| &partition.topic))
     };
     SearchRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
     TailRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
     ListOffsetsRequest, false, |self, access| {
-        topics(access, Describe, self.partitions.iter().map(|partition| &partition.topic))
+        access.check_topics(Describe, self.partitions.iter().map(|partition| &partition.topic))
     };
 
     JoinRequest, false, |self, access| member(access, self.options.as_ref());
@@ -194,10 +178,10 @@ by_name! {
     LeaveRequest, false, |self, access| access.check(Read, Resource::group(&self.group_id));
     CommitOffsetsRequest, false, |self, access| {
         access.check(Read, Resource::group(&self.group_id))?;
-        topics(access, Read, self.offsets.iter().map(|offset| &offset.topic))
+        access.check_topics(Read, self.offsets.iter().map(|offset| &offset.topic))
     };
     FetchOffsetsRequest, false, |self, access| access.check(Describe, Resource::group(&self.group_id));
-    ListGroupsRequest, false, |self, access| topics(access, Describe, Some(&self.topic).filter(|name| !name.is_empty()));
+    ListGroupsRequest, false, |self, access| access.check_topics(Describe, Some(&self.topic).filter(|name| !name.is_empty()));
     DescribeGroupsRequest, false, |self, access| groups(access, Describe, &self.group_ids);
     DeleteGroupsRequest, true, |self, access| groups(access, Delete, &self.group_ids);
     DeleteOffsetsRequest, true, |self, access| access.check(Delete, Resource::group(&self.group_id));
@@ -206,7 +190,7 @@ by_name! {
 
     WorkRequest, false, |self, access| {
         self.start.as_ref().map_or(Ok(()), |start| worker(access, &start.group_id, &start.topics))?;
-        topics(access, Read, self.settlements.iter().map(|one| &one.topic))
+        access.check_topics(Read, self.settlements.iter().map(|one| &one.topic))
     };
     ReceiveRequest, false, |self, access| worker(access, &self.group_id, &self.topics);
     SettleRequest, false, |self, access| worker(access, &self.group_id, self.settlements.iter().map(|one| &one.topic));
@@ -219,11 +203,11 @@ by_name! {
     // The coordinator leaves out the topics that the caller may not read.
     ListDeadRecordsRequest, false, |self, access| {
         access.check(Describe, Resource::group(&self.group_id))?;
-        topics(access, Read, Some(&self.topic).filter(|name| !name.is_empty()))
+        access.check_topics(Read, Some(&self.topic).filter(|name| !name.is_empty()))
     };
     RetryDeadRecordsRequest, true, |self, access| worker(access, &self.group_id, Some(&self.topic).filter(|name| !name.is_empty()));
 
-    DescribeDelaysRequest, false, |self, access| topics(access, Describe, Some(&self.topic).filter(|name| !name.is_empty()));
+    DescribeDelaysRequest, false, |self, access| access.check_topics(Describe, Some(&self.topic).filter(|name| !name.is_empty()));
     ListDelayedRecordsRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
     CancelDelayedRecordsRequest, self.all || self.undeliverable, |self, access| {
         access.check(if self.all || self.undeliverable { Delete } else { Write }, Resource::topic(&self.topic))
@@ -262,7 +246,7 @@ by_name! {
     };
     ResolveTransactionRequest, true, |self, access| access.check(Alter, Resource::CLUSTER);
     DescribeProducersRequest, false, |self, access| {
-        topics(access, Read, self.partitions.iter().map(|partition| &partition.topic))
+        access.check_topics(Read, self.partitions.iter().map(|partition| &partition.topic))
     };
 
     // The handler notes a login that it ends. Other calls change nothing, and everyone can repeat them.
@@ -279,7 +263,7 @@ by_name! {
     SubscribeRequest, false, |self, access| match &self.command {
         Some(Command::Start(start)) => member(access, start.options.as_ref()),
         Some(Command::Subscription(wanted)) => subscription(access, Some(wanted)),
-        Some(Command::Commit(commit)) => topics(access, Read, commit.offsets.iter().map(|offset| &offset.topic)),
+        Some(Command::Commit(commit)) => access.check_topics(Read, commit.offsets.iter().map(|offset| &offset.topic)),
         _ => Ok(()),
     };
 }
@@ -323,7 +307,7 @@ fn worker<'a>(
     names: impl IntoIterator<Item = &'a String>,
 ) -> Result<(), ApiError> {
     access.check(Read, Resource::group(group))?;
-    topics(access, Read, names)
+    access.check_topics(Read, names)
 }
 
 fn set_aside(access: &Access, names: &[String]) -> Result<(), ApiError> {
@@ -343,5 +327,5 @@ fn member(access: &Access, options: Option<&v1::MemberOptions>) -> Result<(), Ap
 /// Checks the topics that a member names. The coordinator leaves out those that match its pattern and that it
 /// may not read.
 fn subscription(access: &Access, wanted: Option<&v1::GroupSubscription>) -> Result<(), ApiError> {
-    wanted.map_or(Ok(()), |wanted| topics(access, Read, &wanted.topics))
+    wanted.map_or(Ok(()), |wanted| access.check_topics(Read, &wanted.topics))
 }

@@ -1,17 +1,21 @@
-//! [`Access`]: the rights of one call.
+//! The decisions behind [`Access`], the permissions of one call.
 
 use super::audit::{EndedChange, Origin};
 use super::authenticate::{AccessControl, Credential};
 use super::methods::Method;
-use super::owners::{is_owner, producer_of};
+use super::owners::is_owner;
 use super::quota::{Throttle, Use};
 use super::request_text::{AnyRequest, describe};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use std::any::Any;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use thalweg_cluster_logs::caller::{Access, Permissions};
 use thalweg_core::access::{
     AccessImage, Decision, MAX_RESOURCE_NAME_LEN, MAX_SUBJECT_LEN, Operation, Principal, Reader, Resource,
     ResourceType, TokenId,
@@ -20,22 +24,13 @@ use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
 use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, MetadataVersion, ProducerId};
+use thalweg_proto::ApiError;
 use thalweg_proto::error::grpc_code;
-use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::server::RequestConnection;
 use tonic::Code;
 
 /// How many rights a stream remembers. A stream that uses more ends after each change of rules.
 const MAX_USED_RIGHTS: usize = 10_000;
-
-/// What the caller of one call may do. A clone has the same rights.
-#[derive(Debug, Clone)]
-pub enum Access {
-    /// Everything: access control is off, or another server calls, which has checked its client.
-    Unlimited,
-    /// What the rules allow to the caller.
-    Limited(Arc<Limited>),
-}
 
 /// A caller whose rights are checked.
 pub struct Limited {
@@ -60,58 +55,92 @@ struct UsedRights {
     len: usize,
 }
 
-impl Access {
+/// The methods of [`Access`] that only the broker needs: for credentials, quotas and the audit log.
+pub trait ClientAccess {
     /// The same rights for a further call, which has its own lines in the audit log. `path` names its method.
-    pub fn for_call(&self, path: fmt::Arguments<'_>) -> Access {
-        let Access::Limited(of) = self else { return Access::Unlimited };
+    fn for_call(&self, path: fmt::Arguments<'_>) -> Access;
+
+    /// How long the caller's credential is still valid; `None` if it does not expire.
+    fn expires_in(&self) -> Option<Duration>;
+
+    /// The caller's quota; `None` if the broker does not know the caller.
+    fn throttle(&self) -> Option<Throttle>;
+
+    /// Checks that the caller may manage access. Unlike other rights, this one is also enforced in the permissive
+    /// mode, because what is made there stays valid.
+    fn check_manager(&self) -> Result<(), ApiError>;
+
+    /// Checks that the caller is a super user, also in the permissive mode. `what` follows the words "a super user may".
+    fn check_super_user(&self, what: &str) -> Result<(), ApiError>;
+
+    /// Refuses a call for another reason than a single missing right, and notes that in the audit log.
+    fn deny(&self, message: String) -> ApiError;
+
+    /// The caller with all its roles. `None` if it is unknown or a super user.
+    fn limited_caller(&self) -> Option<Reader>;
+
+    /// The roles that the caller's identity provider gives it.
+    fn foreign_roles(&self) -> &[Principal];
+
+    /// The id of the token that the caller uses, if it is one of this cluster.
+    fn token_id(&self) -> Option<&TokenId>;
+
+    /// Begins a call that changes the cluster. The audit log tells how it ends.
+    fn begin_change(&self, method: &'static str, request: &dyn AnyRequest) -> Option<Change>;
+
+    /// Counts a call against the caller's quota, and waits until it may begin.
+    ///
+    /// Errors: `THROTTLED`.
+    fn begin_call(
+        &self,
+        method: Method,
+        connection: Option<&RequestConnection>,
+    ) -> impl Future<Output = Result<(), ApiError>> + Send;
+}
+
+/// The reason why the conversion of [`Permissions`] to [`Limited`] cannot fail.
+const ONLY_LIMITED: &str = "a broker's callers get their permissions from its access control";
+
+/// The caller, if its permissions are checked.
+fn limited(access: &Access) -> Option<&Limited> {
+    let Access::Limited(permissions) = access else { return None };
+    let permissions: &dyn Any = &**permissions;
+    Some(permissions.downcast_ref().expect(ONLY_LIMITED))
+}
+
+impl ClientAccess for Access {
+    fn for_call(&self, path: fmt::Arguments<'_>) -> Access {
+        let Some(of) = limited(self) else { return Access::Unlimited };
         let (control, credential) = (Arc::clone(&of.control), of.credential.clone());
         Access::Limited(Arc::new(Limited::new(control, credential, of.address, &path.to_string())))
     }
 
-    /// How long the caller's credential is still valid; `None` if it does not expire.
-    pub fn expires_in(&self) -> Option<Duration> {
-        let Access::Limited(limited) = self else { return None };
+    fn expires_in(&self) -> Option<Duration> {
+        let limited = limited(self)?;
         let left = limited.credential.as_ref()?.expires?.millis_since(limited.control.now());
         Some(Duration::from_millis(left.max(1).cast_unsigned()))
     }
 
-    /// The caller's quota; `None` if the broker does not know the caller.
-    pub fn throttle(&self) -> Option<Throttle> {
-        let Access::Limited(limited) = self else { return None };
-        limited.principal().map(|principal| Throttle::new(&limited.control, principal))
+    fn throttle(&self) -> Option<Throttle> {
+        limited(self)?.throttle()
     }
 
-    /// Checks that the caller may do this. The answer does not depend on whether the resource exists.
-    ///
-    /// Errors: `PERMISSION_DENIED`, `ACCESS_CHANGED` (the credential has ended since the call began),
-    /// `INVALID_REQUEST` (the name is too long).
-    pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
-        match self {
-            Access::Unlimited => Ok(()),
-            Access::Limited(limited) => limited.check(operation, resource, limited.control.refuses()),
+    fn check_manager(&self) -> Result<(), ApiError> {
+        match limited(self) {
+            None => Ok(()),
+            Some(limited) => limited.check_and_audit(Operation::Alter, Resource::CLUSTER, true),
         }
     }
 
-    /// Checks that the caller may manage access. Unlike other rights, this one is also enforced in the permissive
-    /// mode, because what is made there stays valid.
-    pub fn check_manager(&self) -> Result<(), ApiError> {
-        match self {
-            Access::Unlimited => Ok(()),
-            Access::Limited(limited) => limited.check(Operation::Alter, Resource::CLUSTER, true),
-        }
-    }
-
-    /// Checks that the caller is a super user, also in the permissive mode. `what` follows the words "a super user may".
-    pub fn check_super_user(&self, what: &str) -> Result<(), ApiError> {
+    fn check_super_user(&self, what: &str) -> Result<(), ApiError> {
         match self.limited_caller() {
             None => self.check_manager(),
             Some(_) => Err(self.deny(format!("only a super user may {what}"))),
         }
     }
 
-    /// Refuses a call for another reason than a single missing right, and notes that in the audit log.
-    pub fn deny(&self, message: String) -> ApiError {
-        if let Access::Limited(limited) = self {
+    fn deny(&self, message: String) -> ApiError {
+        if let Some(limited) = limited(self) {
             limited
                 .control
                 .audit()
@@ -120,105 +149,35 @@ impl Access {
         ApiError::new(ErrorCode::PermissionDenied, message)
     }
 
-    /// The caller with all its roles. `None` if it is unknown or a super user.
-    pub fn limited_caller(&self) -> Option<Reader> {
-        let Access::Limited(limited) = self else { return None };
+    fn limited_caller(&self) -> Option<Reader> {
+        let limited = limited(self)?;
         let Credential { principal, roles, .. } =
             limited.credential.as_ref().filter(|_| !limited.is_super_user)?;
         Some(Reader { principal: principal.clone(), roles: roles.clone(), is_super_user: false })
     }
 
-    /// Whether the caller may write with this producer id outside of transactions.
-    pub fn may_use(&self, id: ProducerId) -> bool {
-        let Access::Limited(limited) = self else { return true };
-        !limited.control.refuses() || limited.owns(id)
-    }
-
-    /// Whether the caller may do this. For answers that leave out what the caller may not see.
-    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        match self {
-            Access::Unlimited => true,
-            Access::Limited(limited) => {
-                !limited.control.refuses()
-                    || limited
-                        .control
-                        .with_image(|image| limited.decide(image, operation, resource))
-                        .is_none()
-            }
+    fn foreign_roles(&self) -> &[Principal] {
+        match limited(self) {
+            Some(limited) => limited.credential.as_ref().map_or(&[], |shown| &shown.roles),
+            None => &[],
         }
     }
 
-    /// Checks the rights for a write.
-    pub fn check_produce(&self, request: &v1::ProduceRequest) -> Result<(), ApiError> {
-        match request.transactional_id.as_str() {
-            _ if matches!(self, Access::Unlimited) => Ok(()),
-            "" => self.check_write(&request.topic, producer_of(request)),
-            // The leader checks that the producer id is that of the transactional id.
-            id => {
-                self.check(Operation::Write, Resource::topic(&request.topic))?;
-                self.check(Operation::Write, Resource::transactional_id(id))
-            }
+    fn token_id(&self) -> Option<&TokenId> {
+        match limited(self) {
+            None => None,
+            Some(limited) => limited.credential.as_ref()?.token.as_ref().map(|token| &token.id),
         }
     }
 
-    /// Checks the rights for a write of this producer outside of transactions.
-    pub fn check_write(&self, topic: &str, producer: ProducerId) -> Result<(), ApiError> {
-        let Access::Limited(limited) = self else { return Ok(()) };
-        self.check(Operation::Write, Resource::topic(topic))?;
-        limited.check_producer(producer, topic)
+    fn begin_change(&self, method: &'static str, request: &dyn AnyRequest) -> Option<Change> {
+        let Access::Limited(permissions) = self else { return None };
+        let permissions: Arc<dyn Any + Send + Sync> = permissions.clone();
+        let caller = permissions.downcast().expect(ONLY_LIMITED);
+        Some(Change { caller, method, request: describe(request), code: None })
     }
 
-    /// The caller as a coordinator must know it. `None`: it may read all topics, and speak for all members.
-    pub fn reader(&self) -> Option<Reader> {
-        let Access::Limited(limited) = self else { return None };
-        let shown = limited.credential.as_ref().filter(|_| limited.control.refuses())?;
-        (!limited.is_super_user || limited.control.knows_foreign_names()).then(|| limited.as_reader(shown))
-    }
-
-    /// The caller as the owner of a setting that acts later, when access control may have become required. An unknown
-    /// caller is [`Reader::unknown`].
-    pub fn owner(&self) -> Reader {
-        let known = match self {
-            Access::Unlimited => None,
-            Access::Limited(limited) => limited.credential.as_ref().map(|shown| limited.as_reader(shown)),
-        };
-        known.unwrap_or_else(Reader::unknown)
-    }
-
-    /// The roles that the caller's identity provider gives it.
-    pub fn foreign_roles(&self) -> &[Principal] {
-        match self {
-            Access::Limited(limited) => limited.credential.as_ref().map_or(&[], |shown| &shown.roles),
-            Access::Unlimited => &[],
-        }
-    }
-
-    /// The caller; `None` if the broker does not know it.
-    pub fn principal(&self) -> Option<&Principal> {
-        match self {
-            Access::Unlimited => None,
-            Access::Limited(limited) => limited.principal(),
-        }
-    }
-
-    /// The id of the token that the caller uses, if it is one of this cluster.
-    pub fn token_id(&self) -> Option<&TokenId> {
-        match self {
-            Access::Unlimited => None,
-            Access::Limited(limited) => limited.credential.as_ref()?.token.as_ref().map(|token| &token.id),
-        }
-    }
-
-    /// Begins a call that changes the cluster. The audit log tells how it ends.
-    pub fn begin_change(&self, method: &'static str, request: &dyn AnyRequest) -> Option<Change> {
-        let Access::Limited(caller) = self else { return None };
-        Some(Change { caller: Arc::clone(caller), method, request: describe(request), code: None })
-    }
-
-    /// Counts a call against the caller's quota, and waits until it may begin.
-    ///
-    /// Errors: `THROTTLED`.
-    pub async fn begin_call(
+    async fn begin_call(
         &self,
         method: Method,
         connection: Option<&RequestConnection>,
@@ -226,47 +185,76 @@ impl Access {
         if let Some(throttle) = self.throttle() {
             throttle.begin_call(method, connection).await?;
         }
-        if method.is_stream() {
-            self.note_stream();
-        }
-        Ok(())
-    }
-
-    /// Notes in the audit log that the caller has opened a stream.
-    fn note_stream(&self) {
-        if let Access::Limited(limited) = self {
-            // The rights that the stream uses get lines of their own.
+        if method.is_stream()
+            && let Some(limited) = limited(self)
+        {
+            // The rights that the stream uses get lines of their own in the audit log.
             let rule = if limited.is_super_user { SUPER_USER } else { "every caller may open a stream" };
             limited.control.audit().opened(limited.origin(), rule);
         }
+        Ok(())
+    }
+}
+
+impl Permissions for Limited {
+    fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
+        self.check_and_audit(operation, resource, self.control.refuses())
     }
 
-    /// Whether the caller has received so much more than its quota allows that it gets no records now.
-    pub fn is_over_read_quota(&self) -> bool {
-        self.throttle().is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
+    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        !self.control.refuses()
+            || self.control.with_image(|image| self.decide(image, operation, resource)).is_none()
     }
 
-    /// Waits until the call must end, because the caller has lost its credential or a right that the call
-    /// uses.
-    pub async fn lost(self) -> ApiError {
-        let Access::Limited(limited) = self else { return std::future::pending().await };
-        let mut changes = limited.control.watch();
-        loop {
-            // Mark the version as seen before the check, so that no later change is missed.
-            changes.mark_unchanged();
-            if let Some(error) = limited.recheck() {
-                return error;
-            }
-            let expires = limited.credential.as_ref().and_then(|credential| credential.expires);
-            // If nothing is refused, nothing happens when the credential ends.
-            let expires = expires.filter(|_| limited.control.refuses());
-            let left =
-                expires.map(|expires| expires.millis_since(limited.control.now()).max(1).cast_unsigned());
-            tokio::select! {
-                changed = changes.changed() => if changed.is_err() { return std::future::pending().await },
-                () = sleep_for(left) => {}
-            }
+    fn check_producer(&self, id: ProducerId, topic: &str) -> Result<(), ApiError> {
+        if self.owns(id) {
+            return Ok(());
         }
+        let why = || format!("the producer id {id} belongs to another principal or to a transactional id");
+        self.control.audit().denied(self.origin(), Operation::Write, Resource::topic(topic), why);
+        // With this code, a producer that has become another principal gets a new id.
+        let error = ApiError::new(
+            ErrorCode::UnknownProducerId,
+            format!("{}; get a new one with InitProducer", why()),
+        );
+        if self.control.refuses() { Err(error) } else { Ok(()) }
+    }
+
+    fn may_use(&self, id: ProducerId) -> bool {
+        !self.control.refuses() || self.owns(id)
+    }
+
+    fn principal(&self) -> Option<&Principal> {
+        self.credential.as_ref().map(|credential| &credential.principal)
+    }
+
+    fn reader(&self) -> Option<Reader> {
+        if !self.control.refuses() || (self.is_super_user && !self.control.knows_foreign_names()) {
+            return None;
+        }
+        self.owner()
+    }
+
+    fn owner(&self) -> Option<Reader> {
+        self.credential.as_ref().map(|shown| self.as_reader(shown))
+    }
+
+    fn lost(&self) -> BoxFuture<'_, ApiError> {
+        Box::pin(self.wait_until_lost())
+    }
+
+    fn read_quota(&self) -> Option<u64> {
+        self.throttle()?.limit(Use::BytesOut)
+    }
+
+    fn charge_read_quota(&self, bytes: usize) {
+        if let Some(throttle) = self.throttle() {
+            throttle.charge(Use::BytesOut, bytes);
+        }
+    }
+
+    fn is_over_read_quota(&self) -> bool {
+        self.throttle().is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
     }
 }
 
@@ -348,8 +336,27 @@ impl Limited {
         }
     }
 
-    fn principal(&self) -> Option<&Principal> {
-        self.credential.as_ref().map(|credential| &credential.principal)
+    fn throttle(&self) -> Option<Throttle> {
+        self.principal().map(|principal| Throttle::new(&self.control, principal))
+    }
+
+    async fn wait_until_lost(&self) -> ApiError {
+        let mut changes = self.control.watch();
+        loop {
+            // Mark the version as seen before the check, so that no later change is missed.
+            changes.mark_unchanged();
+            if let Some(error) = self.recheck() {
+                return error;
+            }
+            let expires = self.credential.as_ref().and_then(|credential| credential.expires);
+            // If nothing is refused, nothing happens when the credential ends.
+            let expires = if self.control.refuses() { expires } else { None };
+            let left = expires.map(|expires| expires.millis_since(self.control.now()).max(1).cast_unsigned());
+            tokio::select! {
+                changed = changes.changed() => if changed.is_err() { return std::future::pending().await },
+                () = sleep_for(left) => {}
+            }
+        }
     }
 
     fn as_reader(&self, shown: &Credential) -> Reader {
@@ -378,23 +385,9 @@ impl Limited {
         is_own
     }
 
-    fn check_producer(&self, id: ProducerId, topic: &str) -> Result<(), ApiError> {
-        if self.owns(id) {
-            return Ok(());
-        }
-        let why = || format!("the producer id {id} belongs to another principal or to a transactional id");
-        self.control.audit().denied(self.origin(), Operation::Write, Resource::topic(topic), why);
-        // With this code, a producer that has become another principal gets a new id.
-        let error = ApiError::new(
-            ErrorCode::UnknownProducerId,
-            format!("{}; get a new one with InitProducer", why()),
-        );
-        if self.control.refuses() { Err(error) } else { Ok(()) }
-    }
-
-    fn used(&self) -> std::sync::MutexGuard<'_, UsedRights> {
+    fn used(&self) -> parking_lot::MutexGuard<'_, UsedRights> {
         // A panic leaves at worst a right that is checked once more.
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.used.lock()
     }
 
     /// The rights that the call has used, with the rules that gave them.
@@ -430,7 +423,12 @@ impl Limited {
         }
     }
 
-    fn check(&self, operation: Operation, resource: Resource<'_>, refuses: bool) -> Result<(), ApiError> {
+    fn check_and_audit(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+        refuses: bool,
+    ) -> Result<(), ApiError> {
         // Locked before the rules are read: otherwise `recheck` could see newer rules in between, and a right
         // of the older ones would count as checked with them.
         let mut used = self.used();

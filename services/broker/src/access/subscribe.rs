@@ -1,8 +1,8 @@
 //! Checks the commands of a group member on a Subscribe stream, and the records that it gets.
 
+use super::Access;
 use super::answers::FilteredAnswer;
 use super::requests::CheckedRequest;
-use super::rights::Access;
 use futures_util::future::Either;
 use futures_util::{Stream, StreamExt};
 use thalweg_proto::v1;

@@ -20,6 +20,7 @@ use crate::config::BrokerConfig;
 use crate::kafka::metrics::KafkaMetrics;
 use crate::metrics::BrokerSource;
 use crate::parts::Parts;
+use futures_util::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -79,7 +80,16 @@ impl Broker {
     ///
     /// `shutdown` starts a controlled shutdown, which moves the leaderships first. To simulate a crash, drop
     /// everything instead.
-    pub async fn start_with(
+    pub fn start_with(
+        config: BrokerConfig,
+        seams: BrokerSeams,
+        shutdown: Shutdown,
+    ) -> BoxFuture<'static, Result<BrokerHandle, StartError>> {
+        // Boxed, so that the broker is compiled in this crate and not in each caller (ADR 24).
+        Box::pin(Broker::start_tasks(config, seams, shutdown))
+    }
+
+    async fn start_tasks(
         config: BrokerConfig,
         seams: BrokerSeams,
         shutdown: Shutdown,
@@ -155,7 +165,7 @@ impl BrokerHandle {
         let BrokerHandle { parts, supervisor, .. } = self;
         let within = parts.config.intervals.shutdown;
         let ended = supervisor.join(within).await;
-        let (logs, epoch) = (Arc::clone(parts.engine.replicas.logs()), parts.local.controller.epoch());
+        let (logs, epoch) = (Arc::clone(parts.engine.replicas.logs()), parts.controller.epoch());
         let (replicas, clock) = (Arc::clone(&parts.engine.replicas), Arc::clone(&parts.engine.clock));
         let closing = blocking::run(move || {
             logs.compare_clock(clock.now(), clock.latest());

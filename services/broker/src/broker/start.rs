@@ -13,10 +13,8 @@ use crate::controller::{
 use crate::grpc;
 use crate::health::clock_check::watch_clock;
 use crate::health::unreachable_brokers;
-use crate::health::warnings;
 use crate::kafka::KafkaPort;
 use crate::parts::Parts;
-use crate::store;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use thalweg_client::controllers::MetadataStore;
@@ -81,10 +79,10 @@ async fn start_with(
     }
 
     let StoreConfig { cache_bytes, interval, .. } = config.store;
-    let store = objects.map(|objects| BrokerTier::new(objects, cluster_id.clone(), cache_bytes, interval));
-    if let Some(store) = &store {
+    let tier = objects.map(|objects| BrokerTier::new(objects, cluster_id.clone(), cache_bytes, interval));
+    if let Some(tier) = &tier {
         tokio::select! {
-            checked = store::check_at_start(store, config.node_id, &image) => checked.map_err(StartError::ObjectStore)?,
+            checked = thalweg_tiering::check_at_start(tier, config.node_id, &image) => checked.map_err(StartError::ObjectStore)?,
             () = shutdown.triggered() => return Err(StartError::Stopped),
         }
     }
@@ -106,7 +104,7 @@ async fn start_with(
         metadata,
         commit_mode,
         known,
-        store,
+        tier,
     };
     let link = Arc::clone(&opened.link);
     let joined =
@@ -131,7 +129,7 @@ struct Opened {
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
     known: PreviousMetadata,
-    store: Option<Arc<BrokerTier>>,
+    tier: Option<Arc<BrokerTier>>,
 }
 
 async fn join_cluster(
@@ -155,14 +153,14 @@ async fn join_cluster(
         metadata,
         commit_mode,
         known,
-        store,
+        tier,
     } = opened;
     let shutdown = supervisor.shutdown().clone();
     if let Some(before) = metadata.snapshot().broker(config.node_id).map(|before| before.epoch) {
         let checked = Arc::clone(&logs);
         let _ = blocking::run(move || checked.check_registration(before)).await;
     }
-    let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)).with_tier(store));
+    let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)).with_tier(tier));
     let kafka =
         if kafka.is_empty() || has_level_for_kafka(&metadata.snapshot()) { kafka } else { Vec::new() };
     let kafka_listen = kafka.first().map(|port| port.address);
@@ -296,7 +294,7 @@ fn spawn_tasks(
     let unreachable = Arc::clone(parts.engine.replicas.unreachable());
     let health = HealthSources { problems: Arc::clone(&parts.engine.problems), unreachable };
     let (beats, heartbeats) = Heartbeats::new(
-        Arc::clone(&parts.local.controller),
+        Arc::clone(&parts.controller),
         identity,
         parts.engine.replicas.watch(),
         health,
@@ -312,7 +310,7 @@ fn spawn_tasks(
     supervisor.spawn_critical("heartbeats", beats.run(shutdown()));
     supervisor.spawn_critical("clock", watch_clock(clock(), Arc::clone(&parts.engine.problems), shutdown()));
     let metadata = Arc::clone(&parts.engine.metadata);
-    let own = OwnRegistration { id: parts.config.node_id, epoch: parts.local.controller.watch_epoch() };
+    let own = OwnRegistration { id: parts.config.node_id, epoch: parts.controller.watch_epoch() };
     supervisor.spawn_critical(
         "replicas",
         upkeep::apply_metadata(own, replicas(), metadata, clock(), intervals.reopen, shutdown()),
@@ -344,18 +342,20 @@ fn spawn_tasks(
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
     if parts.engine.replicas.tier().is_some() {
-        supervisor.spawn_critical("uploads", tier::run(parts.uploads()));
+        supervisor.spawn_critical("tier", tier::run(parts.tier_context()));
     }
-    supervisor
-        .spawn_critical("object-store", store::watch(Arc::clone(&parts.groups), parts.config.store.interval));
+    supervisor.spawn_critical(
+        "object-store",
+        Arc::clone(&parts.features.tiering).watch(parts.config.store.interval),
+    );
     supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(&parts.reports)));
     supervisor.spawn_critical(
         "open-transactions",
-        crate::transaction::outcomes::watch(Arc::clone(&parts.transactions)),
+        Arc::clone(&parts.features.transactions).watch_outcomes(parts.config.intervals.transaction_check),
     );
-    supervisor.spawn_critical("delays", crate::delay::watch(Arc::clone(&parts.writes.delays)));
+    supervisor.spawn_critical("delays", Arc::clone(&parts.features.delays).watch());
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&parts.engine)));
-    supervisor.spawn_critical("certificates", warnings::watch_certificates(Arc::clone(&parts.local)));
+    supervisor.spawn_critical("certificates", Arc::clone(&parts.warnings).watch_certificates());
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(&parts.local)));
 }
 
@@ -371,7 +371,7 @@ fn spawn_optimised_tasks(supervisor: &Supervisor, parts: &Arc<Parts>, cluster_id
         cluster_id,
         dialer: parts.dialer.clone(),
         metadata: Arc::clone(&parts.engine.metadata),
-        own_epoch: parts.local.controller.watch_epoch(),
+        own_epoch: parts.controller.watch_epoch(),
         replicas: replicas(),
         clock: clock(),
         bulk_reads: Arc::clone(&parts.engine.bulk_reads),

@@ -2,7 +2,8 @@
 
 use super::metadata_read_index::VersionReads;
 use crate::config::{BrokerConfig, BrokerIntervals, ConfigError};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use thalweg_client::controllers::{Controllers, Timing};
 use thalweg_core::{BrokerEpoch, MetadataVersion};
 use thalweg_proto::ApiError;
@@ -69,9 +70,8 @@ impl ControllerLink {
         *self.lock_confirmed() = (!fenced).then(Instant::now);
     }
 
-    fn lock_confirmed(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
-        // The lock guards a single value, so a poisoned lock still guards valid data.
-        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_confirmed(&self) -> parking_lot::MutexGuard<'_, Option<Instant>> {
+        self.confirmed.lock()
     }
 
     /// The metadata version at some time after this call began, confirmed by a majority of the controllers.

@@ -5,6 +5,7 @@
 //! [`thalweg_client::controllers`].
 
 mod calls;
+mod for_logs;
 pub mod hand_over;
 mod heartbeat;
 pub mod isr;

@@ -2,7 +2,7 @@
 //! streams whose caller has lost its rights.
 
 use super::paced_body::PacedBody;
-use crate::access::{AccessControl, Method, Shown, Use};
+use crate::access::{AccessControl, ClientAccess, Method, Shown, Use};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};

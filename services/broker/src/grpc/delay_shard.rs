@@ -1,14 +1,14 @@
 //! `DelayShardService`: the calls between brokers for delayed records.
 
 use super::deadline;
-use crate::byte_budget::{ByteBudget, Charge};
-use crate::delay::{Delays, append_due, inspect, store};
-use crate::produce::request::DEFAULT_TIMEOUT;
 use std::sync::Arc;
+use thalweg_cluster_logs::api::DEFAULT_TIMEOUT;
 use thalweg_core::ErrorCode;
+use thalweg_delays::Delays;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardService;
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -36,21 +36,21 @@ impl DelayShardService for DelayShard {
         request: Request<internal::StoreDelayedRequest>,
     ) -> Result<Response<internal::StoreDelayedResponse>, Status> {
         let (until, _charge) = (until(&request), self.charge(&request.get_ref().batch)?);
-        Ok(Response::new(store::store_here(&self.delays, request.into_inner(), until).await?))
+        Ok(Response::new(self.delays.store_in_shard(request.into_inner(), until).await?))
     }
 
     async fn describe_shard(
         &self,
         request: Request<internal::DescribeShardRequest>,
     ) -> Result<Response<internal::DescribeShardResponse>, Status> {
-        Ok(Response::new(inspect::describe(&self.delays, request.into_inner()).await?))
+        Ok(Response::new(self.delays.describe_shard(request.into_inner()).await?))
     }
 
     async fn list_shard(
         &self,
         request: Request<internal::ListShardRequest>,
     ) -> Result<Response<internal::ListShardResponse>, Status> {
-        Ok(Response::new(inspect::list(&self.delays, request.into_inner()).await?))
+        Ok(Response::new(self.delays.list_shard(request.into_inner()).await?))
     }
 
     async fn cancel_in_shard(
@@ -58,7 +58,7 @@ impl DelayShardService for DelayShard {
         request: Request<internal::CancelInShardRequest>,
     ) -> Result<Response<internal::CancelInShardResponse>, Status> {
         let until = until(&request);
-        Ok(Response::new(inspect::cancel(&self.delays, request.into_inner(), until).await?))
+        Ok(Response::new(self.delays.cancel_in_shard(request.into_inner(), until).await?))
     }
 
     async fn append_due(
@@ -67,6 +67,6 @@ impl DelayShardService for DelayShard {
     ) -> Result<Response<internal::AppendDueResponse>, Status> {
         // It is not refused, so that producers cannot hold due records back. Each shard has only a few deliveries.
         let (until, _charge) = (until(&request), self.in_flight.charge(request.get_ref().batch.len()));
-        Ok(Response::new(append_due(&self.delays, request.into_inner(), until).await?))
+        Ok(Response::new(self.delays.append_due(request.into_inner(), until).await?))
     }
 }

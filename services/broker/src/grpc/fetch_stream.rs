@@ -4,9 +4,9 @@ use super::Handler;
 use super::messages::Messages;
 use super::method_override::MethodOverride;
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage, take_batches};
-use crate::byte_budget::ByteBudget;
 use std::sync::Arc;
 use thalweg_proto::v1;
+use thalweg_runtime::byte_budget::ByteBudget;
 
 /// The gRPC method that this module serves.
 pub const PATH: &str = "/thalweg.v1.ConsumerService/FetchStream";

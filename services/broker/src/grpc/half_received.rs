@@ -11,7 +11,6 @@
 //! longest is read to its end without room. So large messages that fill the budget together do not wait for
 //! each other.
 
-use crate::byte_budget::{ByteBudget, Charge};
 use futures_util::future::BoxFuture;
 use std::future::Future;
 use std::pin::Pin;
@@ -20,6 +19,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;

@@ -3,7 +3,7 @@
 
 use crate::access::Caller;
 use crate::operations::Operations;
-use crate::produce::request::allows_any_broker;
+use thalweg_cluster_logs::api::allows_any_broker;
 use thalweg_proto::error::WARNING_HEADER;
 use thalweg_proto::v1;
 use tonic::{Response, Status};

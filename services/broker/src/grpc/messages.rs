@@ -5,7 +5,6 @@
 //! copy a message that arrives in one piece.
 
 use super::half_received::HalfReceived;
-use crate::byte_budget::ByteBudget;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::Stream;
 use http_body::Body as HttpBody;
@@ -14,6 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use thalweg_proto::scan;
+use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::framing::PREFIX_BYTES;
 use tonic::body::Body;
 use tonic::{Code, Status};

@@ -4,8 +4,6 @@
 //! It also keeps the memory charge of a unary answer until the answer is sent.
 
 use super::zero_copy_body;
-use crate::byte_budget::Charge;
-use crate::peers::map_frames::map_frames;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::future::{Either, FutureExt, Map, Ready, ready};
@@ -14,7 +12,9 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use thalweg_cluster_logs::peers::map_frames::map_frames;
 use thalweg_proto::codec::Codec as ProtoCodec;
+use thalweg_runtime::byte_budget::Charge;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{Codec, EncodeBody, SingleMessageCompressionOverride};

@@ -10,7 +10,6 @@ use super::{
     work,
 };
 use crate::access::AccessControl;
-use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::operations::Operations;
 use crate::parts::Parts;
@@ -30,6 +29,7 @@ use thalweg_proto::v1::{
     transaction_service_server::TransactionServiceServer,
 };
 use thalweg_runtime::GrpcServer;
+use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::server::{BuildError, DEFAULT_MAX_HEADER_LIST_SIZE, GrpcServerBuilder};
 
 /// How many calls another broker may have open here at the same time. Each serves a stream or call of one of
@@ -127,15 +127,12 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
         GrpcServer::builder("broker-internal").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
     let handler = Handler { operations: Arc::clone(&parts.operations), listener: Listener::Internal };
     let markers = TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(
-        &parts.transactions,
+        &parts.features.transactions,
     )));
-    let queues = QueueLogServiceServer::new(QueueLog {
-        queues: Arc::clone(&parts.queues),
-        forwarder: Arc::clone(&parts.groups.forwarder),
-    });
+    let queues = QueueLogServiceServer::new(QueueLog { queues: Arc::clone(&parts.features.queues) });
     let shards = DelayShard {
-        delays: Arc::clone(&parts.writes.delays),
-        in_flight: Arc::clone(&parts.writes.in_flight),
+        delays: Arc::clone(&parts.features.delays),
+        in_flight: Arc::clone(&parts.local.in_flight),
     };
     // Plain records can grow when they are encoded.
     let max_batch_bytes =
@@ -144,8 +141,8 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
     let builder = builder
         .service(Limits { max_message_bytes: max_batch_bytes, ..limits }.around(shards))
         .service(limits.around(queues.max_decoding_message_size(max_message_bytes)))
-        .service(replication::service(&parts.local))
-        .service(group_log::service(&parts.writes, &budget))
+        .service(replication::service(&parts.local, &parts.warnings))
+        .service(group_log::service(&parts.features.logs, &budget))
         .service(limits.around(markers.max_decoding_message_size(max_message_bytes)));
     on_both_ports(builder, &handler, &parts.config, limits).build()
 }

@@ -4,9 +4,9 @@ use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
 use super::{Handler, ignored};
 use crate::access::Source;
-use crate::byte_budget::ByteBudget;
 use futures_util::StreamExt;
 use std::sync::Arc;
+use thalweg_runtime::byte_budget::ByteBudget;
 
 /// The gRPC method that this module serves.
 pub const PATH: &str = "/thalweg.v1.ProducerService/ProduceStream";

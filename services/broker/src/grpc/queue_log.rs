@@ -1,16 +1,14 @@
 //! `QueueLogService`: scans partitions and copies dead records for the coordinators.
 
 use super::deadline;
-use crate::forward::Forwarder;
-use crate::queue::{Queues, dead_letters, scan};
 use std::sync::Arc;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::queue_log_service_server::QueueLogService;
+use thalweg_queues::Queues;
 use tonic::{Request, Response, Status};
 
 pub struct QueueLog {
     pub queues: Arc<Queues>,
-    pub forwarder: Arc<Forwarder>,
 }
 
 #[tonic::async_trait]
@@ -20,7 +18,7 @@ impl QueueLogService for QueueLog {
         request: Request<internal::ScanRequest>,
     ) -> Result<Response<internal::ScanResponse>, Status> {
         let deadline = deadline(request.extensions());
-        Ok(Response::new(scan::scan(&self.forwarder, request.into_inner(), deadline).await?))
+        Ok(Response::new(self.queues.scan(request.into_inner(), deadline).await?))
     }
 
     async fn copy_dead_letters(
@@ -28,6 +26,6 @@ impl QueueLogService for QueueLog {
         request: Request<internal::CopyDeadLettersRequest>,
     ) -> Result<Response<internal::CopyDeadLettersResponse>, Status> {
         let deadline = deadline(request.extensions());
-        Ok(Response::new(dead_letters::copy(&self.queues, request.into_inner(), deadline).await?))
+        Ok(Response::new(self.queues.copy_dead_letters(request.into_inner(), deadline).await?))
     }
 }

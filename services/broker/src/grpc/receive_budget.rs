@@ -6,7 +6,6 @@
 //! [`Messages`](super::messages::Messages) counts the requests of streams.
 
 use super::half_received::HalfReceived;
-use crate::byte_budget::ByteBudget;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame, SizeHint};
@@ -14,6 +13,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::framing::Framing;
 use tonic::Status;
 use tonic::body::Body;

@@ -2,7 +2,7 @@
 
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage};
 use crate::health::problems;
-use crate::local::Local;
+use crate::health::warnings::SecurityWarnings;
 use futures_util::future::{Either, Ready, ready};
 use futures_util::{Stream, StreamExt};
 use http::{Request, Response};
@@ -11,6 +11,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use thalweg_cluster_logs::local::LocalBroker;
 use thalweg_partition::repair;
 use thalweg_partition::replication::leader::{self, AbortOnDrop, FollowerMessage, FollowerStream};
 use thalweg_proto::codec::Codec as ProtoCodec;
@@ -31,8 +32,8 @@ type Messages = Pin<Box<dyn Stream<Item = Result<internal::ReplicateResponse, St
 type Generated = ReplicationServiceServer<ReplicationHandler>;
 
 /// The service for the internal port.
-pub fn service(local: &Arc<Local>) -> Replication {
-    let handler = Arc::new(ReplicationHandler(Arc::clone(local)));
+pub fn service(local: &Arc<LocalBroker>, warnings: &Arc<SecurityWarnings>) -> Replication {
+    let handler = Arc::new(ReplicationHandler { local: Arc::clone(local), warnings: Arc::clone(warnings) });
     let inner = Generated::from_arc(Arc::clone(&handler)).max_decoding_message_size(MAX_REQUEST_BYTES);
     Replication { inner, handler }
 }
@@ -45,14 +46,17 @@ pub struct Replication {
 }
 
 /// The handler of the generated server.
-pub struct ReplicationHandler(Arc<Local>);
+pub struct ReplicationHandler {
+    local: Arc<LocalBroker>,
+    warnings: Arc<SecurityWarnings>,
+}
 
 impl ReplicationHandler {
     fn serve(
         &self,
         inbound: Streaming<internal::ReplicateRequest>,
     ) -> impl Stream<Item = Result<FollowerMessage, Status>> + Send + use<> {
-        let engine = &self.0.engine;
+        let engine = &self.local.engine;
         let stream = FollowerStream::new();
         let listening = leader::listen(Arc::clone(engine), Arc::clone(&stream), inbound);
         leader::serve(Arc::clone(engine), stream, AbortOnDrop(tokio::spawn(listening)))
@@ -75,8 +79,8 @@ impl ReplicationService for ReplicationHandler {
         &self,
         _: tonic::Request<internal::DescribeProblemsRequest>,
     ) -> Result<tonic::Response<internal::DescribeProblemsResponse>, Status> {
-        let problems = problems::to_proto(&self.0.engine.problems, self.0.config.node_id);
-        let security_warnings = crate::health::warnings::of_broker(&self.0);
+        let problems = problems::to_proto(&self.local.engine.problems, self.local.config.node_id);
+        let security_warnings = self.warnings.of_broker();
         Ok(tonic::Response::new(internal::DescribeProblemsResponse { problems, security_warnings }))
     }
 
@@ -85,7 +89,7 @@ impl ReplicationService for ReplicationHandler {
         request: tonic::Request<internal::DescribeOwnUsageRequest>,
     ) -> Result<tonic::Response<internal::DescribeOwnUsageResponse>, Status> {
         let request = request.into_inner().request.unwrap_or_default();
-        let usage = crate::operations::usage::of_broker(Arc::clone(&self.0), request).await?;
+        let usage = crate::operations::usage::of_broker(Arc::clone(&self.local), request).await?;
         Ok(tonic::Response::new(internal::DescribeOwnUsageResponse { usage: Some(usage) }))
     }
 
@@ -93,7 +97,7 @@ impl ReplicationService for ReplicationHandler {
         &self,
         request: tonic::Request<internal::ReadReplicaRequest>,
     ) -> Result<tonic::Response<internal::ReadReplicaResponse>, Status> {
-        let answer = repair::serve::read_replica(&self.0.engine, request.into_inner()).await?;
+        let answer = repair::serve::read_replica(&self.local.engine, request.into_inner()).await?;
         Ok(tonic::Response::new(answer))
     }
 }

@@ -3,10 +3,10 @@
 use super::ignored;
 use super::{Handler, address, deadline};
 use crate::operations::Answer;
-use crate::stream::MessageStream;
-use crate::trace;
 use opentelemetry::trace::FutureExt;
 use std::sync::Arc;
+use thalweg_cluster_logs::stream::MessageStream;
+use thalweg_cluster_logs::trace;
 use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_server::AccessService;
 use thalweg_proto::v1::admin_service_server::AdminService;

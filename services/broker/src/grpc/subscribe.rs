@@ -4,10 +4,10 @@ use super::Handler;
 use super::messages::Messages;
 use super::method_override::MethodOverride;
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage, take_batches};
-use crate::byte_budget::ByteBudget;
 use std::sync::Arc;
 use thalweg_proto::v1;
 use thalweg_proto::v1::subscribe_response::Event;
+use thalweg_runtime::byte_budget::ByteBudget;
 
 /// The gRPC method that this module serves.
 pub const PATH: &str = "/thalweg.v1.GroupService/Subscribe";

@@ -1,11 +1,10 @@
 //! `TransactionMarkerService`: lets coordinators end transactions in the partitions that this broker leads.
 
 use super::deadline;
-use crate::transaction::Transactions;
-use crate::transaction::markers;
 use std::sync::Arc;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerService;
+use thalweg_transactions::Transactions;
 use tonic::{Request, Response, Status};
 
 pub struct TransactionMarker(pub Arc<Transactions>);
@@ -17,6 +16,6 @@ impl TransactionMarkerService for TransactionMarker {
         request: Request<internal::WriteMarkersRequest>,
     ) -> Result<Response<internal::WriteMarkersResponse>, Status> {
         let deadline = deadline(request.extensions());
-        Ok(Response::new(markers::write(&self.0, request.into_inner(), deadline).await?))
+        Ok(Response::new(self.0.serve_write_markers(request.into_inner(), deadline).await?))
     }
 }

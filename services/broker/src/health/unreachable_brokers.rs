@@ -1,10 +1,10 @@
 //! Reports the brokers that this broker cannot reach as problems.
 
-use crate::local::Local;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::local::LocalBroker;
 use thalweg_core::BrokerId;
 use thalweg_partition::problems::ProblemKind;
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks the links to other brokers until the shutdown.
-pub async fn watch(local: Arc<Local>) -> Result<(), Infallible> {
+pub async fn watch(local: Arc<LocalBroker>) -> Result<(), Infallible> {
     let mut reported: BTreeSet<BrokerId> = BTreeSet::new();
     loop {
         tokio::select! {

@@ -1,10 +1,13 @@
 //! The security warnings of `cluster health`: unsafe settings, certificates that end soon, and identity providers
 //! that do not answer.
 
-use crate::local::Local;
+use crate::config::BrokerConfig;
+use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use thalweg_partition::Engine;
+use thalweg_runtime::tls::Expiry;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -13,54 +16,73 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Time limit for one look.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The warnings of this broker, one sentence each.
-pub fn of_broker(local: &Local) -> Vec<String> {
-    let mut warnings: Vec<_> = local.config.security_warnings().into_iter().map(str::to_owned).collect();
-    let (now, me) = (SystemTime::now(), local.config.node_id);
-    let own =
-        local.config.tls.iter().flat_map(|tls| tls.client().expiries()).filter_map(|own| own.warning(now));
-    let providers = local.config.access.oidc.iter().flat_map(|providers| providers.problems());
-    let providers =
-        providers.map(|problem| format!("the keys of an identity provider cannot be fetched: {problem}"));
-    warnings.extend(own.chain(providers).map(|warning| format!("broker {me}: {warning}")));
-    warnings
+/// The source of one broker's security warnings.
+pub struct SecurityWarnings {
+    config: Arc<BrokerConfig>,
+    engine: Arc<Engine>,
+    /// The expiry times of the certificates of controllers and coordinators. Other brokers report their own.
+    other_certificates: ArcSwap<Vec<Expiry>>,
 }
 
-/// The warnings about the certificates of controllers and coordinators.
-pub fn of_other_servers(local: &Local) -> Vec<String> {
-    local.other_certificates.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
-}
+impl SecurityWarnings {
+    /// Starts no task.
+    pub fn new(config: Arc<BrokerConfig>, engine: Arc<Engine>) -> SecurityWarnings {
+        SecurityWarnings { config, engine, other_certificates: ArcSwap::default() }
+    }
 
-/// Connects to each controller and coordinator from time to time, to see its present certificate.
-pub async fn watch_certificates(local: Arc<Local>) {
-    let watching = async {
-        let Some(tls) = local.config.tls.as_ref().map(|tls| tls.client()) else {
-            return std::future::pending().await;
-        };
-        loop {
-            let image = local.engine.metadata.snapshot();
-            let controllers =
-                image.controllers().map(|(id, endpoint)| (format!("controller {id}"), endpoint.to_string()));
-            let coordinators = image.coordinators().filter(|one| !one.fenced);
-            let coordinators =
-                coordinators.map(|one| (format!("coordinator {}", one.id), one.endpoint.to_string()));
-            let servers: Vec<_> = controllers.chain(coordinators).collect();
-            drop(image);
-            let look = async |(name, address): (String, String)| {
-                let what = format!("the certificate of {name}");
-                let seen =
-                    timeout(CHECK_TIMEOUT, tls.expiry_of(&address, &what, || TcpStream::connect(&address)))
-                        .await;
-                // Other checks report a server that cannot be reached.
-                seen.ok()?.ok()?
+    /// The warnings of this broker, one sentence each.
+    pub fn of_broker(&self) -> Vec<String> {
+        let mut warnings: Vec<_> = self.config.security_warnings().into_iter().map(str::to_owned).collect();
+        let now = SystemTime::now();
+        let me = self.config.node_id;
+        let own =
+            self.config.tls.iter().flat_map(|tls| tls.client().expiries()).filter_map(|own| own.warning(now));
+        let providers = self.config.access.oidc.iter().flat_map(|providers| providers.problems());
+        let providers =
+            providers.map(|problem| format!("the keys of an identity provider cannot be fetched: {problem}"));
+        warnings.extend(own.chain(providers).map(|warning| format!("broker {me}: {warning}")));
+        warnings
+    }
+
+    /// The warnings about the certificates of controllers and coordinators.
+    pub fn of_other_servers(&self) -> Vec<String> {
+        self.other_certificates.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
+    }
+
+    /// Connects to each controller and coordinator from time to time, to see its present certificate.
+    pub async fn watch_certificates(self: Arc<Self>) {
+        let watching = async {
+            let Some(tls) = self.config.tls.as_ref().map(|tls| tls.client()) else {
+                return std::future::pending().await;
             };
-            let seen = join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
-            local.other_certificates.store(Arc::new(seen));
-            sleep(CHECK_INTERVAL).await;
+            loop {
+                let image = self.engine.metadata.snapshot();
+                let controllers = image
+                    .controllers()
+                    .map(|(id, endpoint)| (format!("controller {id}"), endpoint.to_string()));
+                let coordinators = image.coordinators().filter(|one| !one.fenced);
+                let coordinators =
+                    coordinators.map(|one| (format!("coordinator {}", one.id), one.endpoint.to_string()));
+                let servers: Vec<_> = controllers.chain(coordinators).collect();
+                drop(image);
+                let look = async |(name, address): (String, String)| {
+                    let what = format!("the certificate of {name}");
+                    let seen = timeout(
+                        CHECK_TIMEOUT,
+                        tls.expiry_of(&address, &what, || TcpStream::connect(&address)),
+                    )
+                    .await;
+                    // Other checks report a server that cannot be reached.
+                    seen.ok()?.ok()?
+                };
+                let seen = join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
+                self.other_certificates.store(Arc::new(seen));
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = watching => {}
+            () = self.engine.shutdown.triggered() => {}
         }
-    };
-    tokio::select! {
-        () = watching => {}
-        () = local.engine.shutdown.triggered() => {}
     }
 }

@@ -1,15 +1,15 @@
 //! [`Call`]: the operations on behalf of the caller of one request.
 
-use crate::access::{Caller, Throttle, Use};
-use crate::byte_budget::Charge;
+use crate::access::{Caller, ClientAccess, Throttle, Use};
 use crate::operations::{Answer, Operations};
-use crate::produce::request::MAX_TIMEOUT_MS;
-use crate::read::stored::Fetcher;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use std::any::Any;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::Fetcher;
+use thalweg_cluster_logs::api::MAX_TIMEOUT_MS;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
 use thalweg_core::queue::Holder;
 use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
@@ -20,6 +20,7 @@ use thalweg_kafka::{Appended, Kind, LogDirectory, Outcome};
 use thalweg_partition::append::{Acks, Write};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::Charge;
 use tokio::time::Instant;
 
 /// How often a request that waits for its quota looks whether that was raised.
@@ -100,14 +101,12 @@ impl Call {
 
     /// Counts the bytes of the response in place of those of its parts.
     pub fn count_response(&self, bytes: usize) {
-        *self.charges.lock().unwrap_or_else(PoisonError::into_inner) =
-            vec![self.operations.charge_answer(bytes)];
+        *self.charges.lock() = vec![self.operations.charge_answer(bytes)];
     }
 
     /// Keeps a charge until the response is encoded.
     fn keep(&self, charge: Charge) {
-        // A push is a single step, so a poisoned lock still guards valid data.
-        self.charges.lock().unwrap_or_else(PoisonError::into_inner).push(charge);
+        self.charges.lock().push(charge);
     }
 
     fn message<T>(&self, answer: Answer<T>) -> T {
@@ -127,20 +126,16 @@ macro_rules! pass_on {
 impl thalweg_kafka::Operations for Call {
     thalweg_kafka::with_api_operations!(pass_on);
 
-    fn validate<'a>(&'a self, batch: &'a BatchToWrite<'a>) -> BoxFuture<'a, Result<(), ApiError>> {
-        Box::pin(self.operations.validate(&self.caller, batch))
-    }
-
     fn append<'a>(
         &'a self,
         batches: Vec<BatchToWrite<'a>>,
         replicated_within: Option<Duration>,
     ) -> BoxFuture<'a, Vec<Result<Appended, ApiError>>> {
         let acks = if replicated_within.is_some() { Acks::All } else { Acks::Leader };
-        // Only batches with delayed records wait here.
-        Box::pin(futures_util::future::join_all(batches.into_iter().map(move |batch| async move {
-            Ok(self.appended(self.operations.append(&self.caller, batch, acks).await?, replicated_within))
-        })))
+        Box::pin(async move {
+            let written = self.operations.append(&self.caller, batches, acks).await;
+            written.into_iter().map(|written| Ok(self.appended(written?, replicated_within))).collect()
+        })
     }
 
     fn fetch_stored(&self, mut request: StoredFetch) -> BoxFuture<'_, Option<StoredAnswer<ApiError>>> {

@@ -2,7 +2,7 @@
 
 use super::KafkaPort;
 use super::connection::End;
-use crate::access::{Access, Shown};
+use crate::access::{Access, ClientAccess, Shown};
 use bytes::Bytes;
 use std::net::IpAddr;
 use thalweg_core::ErrorCode;

@@ -8,13 +8,13 @@ mod login;
 pub mod metrics;
 mod socket;
 
-use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::kafka::metrics::KafkaMetrics;
 use crate::operations::Operations;
 use std::sync::Arc;
 use thalweg_core::ClusterId;
 use thalweg_kafka::Settings;
+use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::server::{LogLimit, ServerConfig, serve_connections};
 use thalweg_runtime::{Incoming, Shutdown};
 

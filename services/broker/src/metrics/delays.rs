@@ -1,7 +1,6 @@
 //! The metrics of delayed records, for the shards that this broker leads.
 
-use crate::delay::Delays;
-use std::sync::atomic::Ordering;
+use thalweg_delays::Delays;
 use thalweg_runtime::observe::{Family, Samples};
 
 pub(super) static RECORDS: Family = Family::gauge(
@@ -41,6 +40,6 @@ pub(super) fn report(delays: &Delays, samples: &mut Samples<'_>) {
         samples.count(&UNDELIVERABLE, topic, counts.undeliverable_records);
         samples.number(&LATENESS, topic, counts.lateness_ms as f64 / 1e3);
     }
-    samples.count(&DELIVERED, &[], delays.delivered.load(Ordering::Relaxed));
-    samples.count(&CANCELLED, &[], delays.cancelled.load(Ordering::Relaxed));
+    samples.count(&DELIVERED, &[], delays.delivered());
+    samples.count(&CANCELLED, &[], delays.cancelled());
 }

@@ -2,10 +2,9 @@
 
 mod compaction;
 mod delays;
-mod store;
+mod tier;
 mod transactions;
 
-use crate::byte_budget::ByteBudget;
 use crate::kafka;
 use crate::parts::Parts;
 use compaction::Compacted;
@@ -17,6 +16,7 @@ use thalweg_partition::DirState;
 use thalweg_partition::engine::CrossRackBytes;
 use thalweg_partition::problems::ProblemKind;
 use thalweg_partition::replicas::Partition;
+use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::observe::{Family, Samples, Source};
 use transactions::OpenTransactions;
 
@@ -176,12 +176,12 @@ pub static FAMILIES: [&Family; 57] = [
     &compaction::BYTES_READ,
     &compaction::BYTES_WRITTEN,
     &compaction::BUSY,
-    &store::BYTES,
-    &store::LAG_BYTES,
-    &store::LAG_SECONDS,
-    &store::UPLOADED,
-    &store::FAILURES,
-    &store::CACHE,
+    &tier::BYTES,
+    &tier::LAG_BYTES,
+    &tier::LAG_SECONDS,
+    &tier::UPLOADED,
+    &tier::FAILURES,
+    &tier::CACHE,
     &transactions::MARKERS,
     &transactions::UNDECIDED,
     &transactions::IDLE,
@@ -245,7 +245,7 @@ struct Topic {
     /// Only for a compacted topic.
     compacted: Option<Compacted>,
     /// Only for a topic that uses the object store.
-    in_store: Option<store::InStore>,
+    in_store: Option<tier::InStore>,
     /// Only if there are some.
     open_transactions: Option<OpenTransactions>,
 }
@@ -358,9 +358,9 @@ impl Source for BrokerSource {
             samples.count(&CROSS_RACK, &[traffic], bytes.load(Ordering::Relaxed));
         }
         samples.count(&UNSYNCED, &[], parts.engine.replicas.logs().unsynced().bytes());
-        transactions::report_markers(&parts.transactions, samples);
-        parts.engine.replicas.tier().iter().for_each(|store| store::report(store, samples));
-        delays::report(&parts.writes.delays, samples);
+        transactions::report_markers(&parts.features.transactions, samples);
+        parts.engine.replicas.tier().iter().for_each(|store| tier::report(store, samples));
+        delays::report(&parts.features.delays, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());
         samples.count(&DENIED, &[], parts.access.audit().denials());
@@ -407,7 +407,7 @@ fn directory(dir: &DirState, samples: &mut Samples<'_>) {
 
 fn budgets(parts: &Parts, samples: &mut Samples<'_>) {
     let all: [(&str, &ByteBudget); 6] = [
-        ("produce", &parts.writes.in_flight),
+        ("produce", &parts.local.in_flight),
         ("fetch", &parts.local.answers),
         ("fetch_sessions", parts.local.session_memory.budget()),
         ("disk_reads", &parts.local.disk_reads),

@@ -1,11 +1,11 @@
 //! The metrics of transactions in the partitions that this broker leads.
 
-use crate::transaction::Transactions;
-use crate::transaction::marker_counts::MarkerCounts;
 use std::sync::atomic::Ordering;
 use thalweg_core::Timestamp;
 use thalweg_partition::replicas::Partition;
 use thalweg_runtime::observe::{Family, Samples};
+use thalweg_transactions::MarkerCounts;
+use thalweg_transactions::Transactions;
 
 pub(super) static MARKERS: Family = Family::counter(
     "thalweg_transaction_markers_total",
@@ -59,7 +59,7 @@ impl OpenTransactions {
 
 /// Reports how many markers were written.
 pub(super) fn report_markers(transactions: &Transactions, samples: &mut Samples<'_>) {
-    let MarkerCounts { commit, abort } = &transactions.marker_counts;
+    let MarkerCounts { commit, abort } = transactions.marker_counts();
     samples.count(&MARKERS, &["commit"], commit.load(Ordering::Relaxed));
     samples.count(&MARKERS, &["abort"], abort.load(Ordering::Relaxed));
 }

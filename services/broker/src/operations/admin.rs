@@ -3,21 +3,20 @@
 
 use super::{describe, reassignments};
 use crate::access::{Caller, Source};
-use crate::forward;
-use crate::forward::Forwarder;
-use crate::local::{Local, time_left};
-use crate::read::list_offsets;
-use crate::store;
+use crate::controller::ControllerLink;
 use std::sync::Arc;
+use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::{ApiError, v1};
+use thalweg_tiering::Tiering;
 use tokio::time::Instant;
 
 /// The operations on topics, brokers and controllers.
 pub struct Admin {
-    pub(super) local: Arc<Local>,
-    pub(super) forwarder: Arc<Forwarder>,
+    pub(super) local: Arc<LocalBroker>,
+    pub(super) controller: Arc<ControllerLink>,
+    pub(super) tiering: Arc<Tiering>,
 }
 
 impl Admin {
@@ -34,13 +33,10 @@ impl Admin {
         caller: &Caller,
         mut request: v1::CreateTopicsRequest,
     ) -> Result<v1::CreateTopicsResponse, ApiError> {
-        request
-            .topics
-            .iter_mut()
-            .try_for_each(|topic| store::apply_store_default(&self.local, &mut topic.configs))?;
+        request.topics.iter_mut().try_for_each(|topic| self.tiering.apply_default(&mut topic.configs))?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let mut answer = self.local.controller.create_topics(request, time_left(until)).await?;
+        let mut answer = self.controller.create_topics(request, time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
             self.pause_after_topics(answer.results.len(), until).await;
@@ -65,7 +61,7 @@ impl Admin {
     ) -> Result<v1::DeleteTopicsResponse, ApiError> {
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let answer = self.local.controller.delete_topics(request, time_left(until)).await?;
+        let answer = self.controller.delete_topics(request, time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
             self.pause_after_topics(answer.results.len(), until).await;
@@ -105,7 +101,7 @@ impl Admin {
     ) -> Result<v1::CreatePartitionsResponse, ApiError> {
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let mut answer = self.local.controller.create_partitions(request, time_left(until)).await?;
+        let mut answer = self.controller.create_partitions(request, time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
             if let Some(topic) = &mut answer.topic
@@ -130,27 +126,13 @@ impl Admin {
         caller: &Caller,
         request: v1::AlterConfigsRequest,
     ) -> Result<v1::AlterConfigsResponse, ApiError> {
-        store::check_settings(&self.local, &request.set, "set")?;
+        self.tiering.check_settings(&request.set, "set")?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let answer = self.local.controller.alter_configs(request, time_left(until)).await?;
+        let answer = self.controller.alter_configs(request, time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
         }
-        Ok(answer)
-    }
-
-    pub async fn delete_records(
-        &self,
-        caller: &Caller,
-        request: v1::DeleteRecordsRequest,
-    ) -> Result<v1::DeleteRecordsResponse, ApiError> {
-        let until = self.local.until(caller.deadline);
-        let forwarder = Arc::clone(&self.forwarder);
-        let answer = match caller.source {
-            Source::Client => forward::scatter::delete_records(forwarder, request, until).await?,
-            Source::Server { .. } => list_offsets::delete_records(Arc::clone(&self.local), request).await?,
-        };
         Ok(answer)
     }
 
@@ -160,7 +142,7 @@ impl Admin {
         request: v1::ElectLeadersRequest,
     ) -> Result<v1::ElectLeadersResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let answer = self.local.controller.elect_leaders(request, time_left(until)).await?;
+        let answer = self.controller.elect_leaders(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
     }
@@ -172,7 +154,7 @@ impl Admin {
     ) -> Result<v1::ReassignPartitionsResponse, ApiError> {
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let answer = self.local.controller.reassign_partitions(request, time_left(until)).await?;
+        let answer = self.controller.reassign_partitions(request, time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
         }
@@ -185,10 +167,9 @@ impl Admin {
         request: v1::ListReassignmentsRequest,
     ) -> Result<v1::ListReassignmentsResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let forwarder = Arc::clone(&self.forwarder);
         let answer = match caller.source {
-            Source::Client => reassignments::list(forwarder, &request, until).await?,
-            Source::Server { .. } => reassignments::list_led_here(&forwarder, &request)?,
+            Source::Client => reassignments::list(Arc::clone(&self.local), &request, until).await?,
+            Source::Server { .. } => reassignments::list_led_here(&self.local, &request)?,
         };
         Ok(answer)
     }
@@ -199,7 +180,7 @@ impl Admin {
         request: v1::DrainBrokerRequest,
     ) -> Result<v1::DrainBrokerResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let answer = self.local.controller.drain_broker(request, time_left(until)).await?;
+        let answer = self.controller.drain_broker(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
     }
@@ -210,7 +191,7 @@ impl Admin {
         request: v1::UnregisterBrokerRequest,
     ) -> Result<v1::UnregisterBrokerResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let answer = self.local.controller.unregister_broker(request, time_left(until)).await?;
+        let answer = self.controller.unregister_broker(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
     }
@@ -221,7 +202,7 @@ impl Admin {
         request: v1::UnregisterCoordinatorRequest,
     ) -> Result<v1::UnregisterCoordinatorResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let answer = self.local.controller.unregister_coordinator(request, time_left(until)).await?;
+        let answer = self.controller.unregister_coordinator(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
     }
@@ -232,7 +213,7 @@ impl Admin {
         request: v1::AddVoterRequest,
     ) -> Result<v1::AddVoterResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        self.local.controller.add_voter(request, time_left(until)).await
+        self.controller.add_voter(request, time_left(until)).await
     }
 
     pub async fn remove_voter(
@@ -241,7 +222,7 @@ impl Admin {
         request: v1::RemoveVoterRequest,
     ) -> Result<v1::RemoveVoterResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        self.local.controller.remove_voter(request, time_left(until)).await
+        self.controller.remove_voter(request, time_left(until)).await
     }
 
     pub async fn list_set_aside(
@@ -250,7 +231,7 @@ impl Admin {
         request: v1::ListSetAsideRequest,
     ) -> Result<v1::ListSetAsideResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        self.local.controller.list_set_aside(request, time_left(until)).await
+        self.controller.list_set_aside(request, time_left(until)).await
     }
 
     pub async fn restore_set_aside(
@@ -259,7 +240,7 @@ impl Admin {
         request: v1::RestoreSetAsideRequest,
     ) -> Result<v1::RestoreSetAsideResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let answer = self.local.controller.restore_set_aside(request, time_left(until)).await?;
+        let answer = self.controller.restore_set_aside(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
     }
@@ -270,7 +251,7 @@ impl Admin {
         request: v1::DeleteSetAsideRequest,
     ) -> Result<v1::DeleteSetAsideResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        self.local.controller.delete_set_aside(request, time_left(until)).await
+        self.controller.delete_set_aside(request, time_left(until)).await
     }
 
     pub async fn describe_features(
@@ -279,7 +260,7 @@ impl Admin {
         request: v1::DescribeFeaturesRequest,
     ) -> Result<v1::DescribeFeaturesResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        self.local.controller.describe_features(request, time_left(until)).await
+        self.controller.describe_features(request, time_left(until)).await
     }
 
     pub async fn upgrade_features(
@@ -288,7 +269,7 @@ impl Admin {
         request: v1::UpgradeFeaturesRequest,
     ) -> Result<v1::UpgradeFeaturesResponse, ApiError> {
         let until = self.local.until(caller.deadline);
-        let answer = self.local.controller.upgrade_features(request, time_left(until)).await?;
+        let answer = self.controller.upgrade_features(request, time_left(until)).await?;
         // The version is 0 if the upgrade was only checked.
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)

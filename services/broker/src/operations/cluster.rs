@@ -2,15 +2,15 @@
 
 use super::describe;
 use crate::access::{Access, Caller, filter_metadata};
-use crate::forward::Forwarder;
+use crate::controller::ControllerLink;
 use crate::health::problems;
-use crate::health::warnings;
-use crate::local::{Local, time_left};
-use crate::stream::{MessageStream, Stopping};
+use crate::health::warnings::SecurityWarnings;
 use futures_util::{StreamExt, future, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::local::{LocalBroker, time_left};
+use thalweg_cluster_logs::stream::{MessageStream, Stopping};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_partition::errors;
@@ -30,7 +30,11 @@ const PROBLEMS_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_CONCURRENT_CALLS: usize = 32;
 
 /// The operations that describe the cluster.
-pub struct Cluster(pub(super) Arc<Forwarder>);
+pub struct Cluster {
+    pub(super) local: Arc<LocalBroker>,
+    pub(super) controller: Arc<ControllerLink>,
+    pub(super) warnings: Arc<SecurityWarnings>,
+}
 
 impl Cluster {
     pub async fn describe_cluster(
@@ -38,13 +42,13 @@ impl Cluster {
         caller: &Caller,
         _: v1::DescribeClusterRequest,
     ) -> Result<v1::DescribeClusterResponse, ApiError> {
-        let local = &self.0.local;
+        let local = &self.local;
         let within = local.config.intervals.controller_call;
         let within = caller.deadline.map_or(within, |deadline| within.min(time_left(deadline)));
         let mut answer = describe::cluster(&local.engine.metadata.image());
         // Both calls can wait for processes that no longer run, so they run concurrently.
-        let problems = problems(&self.0, Instant::now() + within.min(PROBLEMS_TIMEOUT));
-        let (quorum, problems) = tokio::join!(local.controller.describe_quorum(within), problems);
+        let problems = problems(local, &self.warnings, Instant::now() + within.min(PROBLEMS_TIMEOUT));
+        let (quorum, problems) = tokio::join!(self.controller.describe_quorum(within), problems);
         (answer.problems, answer.security_warnings) = problems;
         match quorum {
             Ok(quorum) => {
@@ -65,9 +69,9 @@ impl Cluster {
         _: &Caller,
         _: v1::DescribeBrokerRequest,
     ) -> Result<v1::DescribeBrokerResponse, ApiError> {
-        let forwarder = Arc::clone(&self.0);
+        let local = Arc::clone(&self.local);
         // Runs on a blocking thread, because it queries the file systems.
-        let answer = blocking::run(move || describe_this_broker(&forwarder.local))
+        let answer = blocking::run(move || describe_this_broker(&local))
             .await
             .map_err(|error| errors::internal("the broker could not be described", error))?;
         Ok(answer)
@@ -78,7 +82,7 @@ impl Cluster {
         caller: &Caller,
         request: v1::DescribeUsageRequest,
     ) -> Result<v1::DescribeUsageResponse, ApiError> {
-        super::usage::of_cluster(&self.0, caller, request).await
+        super::usage::of_cluster(&self.local, caller, request).await
     }
 
     pub async fn metadata(
@@ -86,7 +90,7 @@ impl Cluster {
         caller: &Caller,
         request: v1::MetadataRequest,
     ) -> Result<v1::MetadataResponse, ApiError> {
-        let mut answer = metadata(&self.0.local, &self.0.engine.metadata.image(), &request.topics)?;
+        let mut answer = metadata(&self.local, &self.local.engine.metadata.image(), &request.topics)?;
         filter_metadata(&caller.access, &mut answer, !request.topics.is_empty());
         Ok(answer)
     }
@@ -98,13 +102,13 @@ impl Cluster {
     ) -> Result<MessageStream<v1::WatchMetadataResponse>, ApiError> {
         let (are_named, topics) = (!request.topics.is_empty(), request.topics);
         // Refuse an invalid request at once.
-        describe::metadata(&self.0.engine.metadata.image(), &topics)?;
+        describe::metadata(&self.local.engine.metadata.image(), &topics)?;
         let watching = MetadataWatch {
             // Follows the version that the partitions here have applied, so that this broker already serves
             // what it announces.
-            versions: self.0.engine.replicas.watch(),
-            stopping: Stopping::of(&self.0.engine),
-            local: Arc::clone(&self.0.local),
+            versions: self.local.engine.replicas.watch(),
+            stopping: Stopping::of(&self.local.engine),
+            local: Arc::clone(&self.local),
             topics,
             last: None,
             seen: None,
@@ -144,7 +148,7 @@ fn visible_changes(
 
 /// Describes the brokers and these topics.
 fn metadata(
-    local: &Local,
+    local: &LocalBroker,
     image: &MetadataImage,
     topics: &[String],
 ) -> Result<v1::MetadataResponse, ApiError> {
@@ -153,8 +157,11 @@ fn metadata(
 }
 
 /// The problems and the security warnings of this broker and of the others that answer until `until`.
-async fn problems(forwarder: &Forwarder, until: Instant) -> (Vec<v1::Problem>, Vec<String>) {
-    let local = &forwarder.local;
+async fn problems(
+    local: &LocalBroker,
+    own: &SecurityWarnings,
+    until: Instant,
+) -> (Vec<v1::Problem>, Vec<String>) {
     let me = local.config.node_id;
     let image = local.engine.metadata.snapshot();
     let is_asked = |id: BrokerId| id != me && !local.engine.replicas.unreachable().contains(id);
@@ -166,7 +173,7 @@ async fn problems(forwarder: &Forwarder, until: Instant) -> (Vec<v1::Problem>, V
             // answer.
             ReplicationServiceClient::new(channel).describe_problems(request).await
         };
-        let asked = forwarder.peers.call(id, until, internal::DescribeProblemsRequest {}, call);
+        let asked = local.peers.call(id, until, internal::DescribeProblemsRequest {}, call);
         async move { asked.await.unwrap_or_default() }
     };
     let others: Vec<_> = stream::iter(others.collect::<Vec<_>>())
@@ -175,8 +182,7 @@ async fn problems(forwarder: &Forwarder, until: Instant) -> (Vec<v1::Problem>, V
         .collect()
         .await;
     let mut problems = problems::to_proto(&local.engine.problems, me);
-    let mut warnings =
-        BTreeSet::from_iter(warnings::of_broker(local).into_iter().chain(warnings::of_other_servers(local)));
+    let mut warnings = BTreeSet::from_iter(own.of_broker().into_iter().chain(own.of_other_servers()));
     for other in others {
         problems.extend(other.problems);
         warnings.extend(other.security_warnings);
@@ -186,7 +192,7 @@ async fn problems(forwarder: &Forwarder, until: Instant) -> (Vec<v1::Problem>, V
 }
 
 /// Describes this broker. Blocks, because it queries the file systems.
-pub fn describe_this_broker(local: &Local) -> v1::DescribeBrokerResponse {
+pub fn describe_this_broker(local: &LocalBroker) -> v1::DescribeBrokerResponse {
     let stats = process_stats();
     let directories = local.engine.replicas.logs().dir_states().into_iter().map(|dir| v1::LogDirectory {
         path: dir.path.display().to_string(),
@@ -212,7 +218,7 @@ pub fn describe_this_broker(local: &Local) -> v1::DescribeBrokerResponse {
 }
 
 struct MetadataWatch {
-    local: Arc<Local>,
+    local: Arc<LocalBroker>,
     versions: watch::Receiver<MetadataVersion>,
     topics: Vec<String>,
     last: Option<v1::MetadataResponse>,

@@ -12,50 +12,52 @@ mod describe;
 mod login;
 mod queues;
 mod reassignments;
-mod records;
 mod shared_epoch;
 mod stored;
 mod streams;
 mod table;
-mod transactions;
 pub mod usage;
 mod users;
 
-use crate::access::{AccessControl, AnyRequest, Caller, CheckedRequest, FilteredAnswer, Passwords};
-use crate::byte_budget::Charge;
-use crate::delay::Delays;
-use crate::forward::Forwarder;
-use crate::group::{Groups, classic, options};
-use crate::local::Local;
-use crate::produce::Writes;
-use crate::queue::Queues;
-use crate::schemas::Schemas;
-use crate::search::Searches;
-use crate::transaction::Transactions;
+use crate::access::{
+    AccessControl, AnyRequest, Caller, CheckedRequest, ClientAccess, FilteredAnswer, Passwords,
+};
+use crate::controller::ControllerLink;
+use crate::features::Features;
+use crate::health::warnings::SecurityWarnings;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
+use thalweg_cluster_logs::{ClusterLogs, LocalBroker};
 use thalweg_core::Timestamp;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::Endpoint;
+use thalweg_delays::Delays;
+use thalweg_groups::Groups;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply, DescribeQuorumResponse};
 use thalweg_proto::{ApiError, v1};
+use thalweg_queues::Queues;
+use thalweg_registry::Schemas;
+use thalweg_runtime::byte_budget::Charge;
+use thalweg_search::Searches;
+use thalweg_tiering::Tiering;
+use thalweg_transactions::Transactions;
 use tokio::time::Instant;
 
 /// The operations of one broker.
 pub struct Operations {
-    local: Arc<Local>,
-    writes: Arc<Writes>,
-    forwarder: Arc<Forwarder>,
+    local: Arc<LocalBroker>,
+    controller: Arc<ControllerLink>,
+    logs: Arc<ClusterLogs>,
     admin: admin::Admin,
     cluster: cluster::Cluster,
     delays: Arc<Delays>,
     groups: Arc<Groups>,
     queues: Arc<Queues>,
-    records: records::Records,
     schemas: Arc<Schemas>,
-    searches: Searches,
-    transactions: transactions::TransactionCalls,
+    searches: Arc<Searches>,
+    tiering: Arc<Tiering>,
+    transactions: Arc<Transactions>,
     users: users::Users,
 }
 
@@ -83,31 +85,40 @@ impl<T: FilteredAnswer> From<(T, Charge)> for Answer<T> {
 impl Operations {
     /// The operations on these parts of a broker.
     pub fn new(
-        local: &Arc<Local>,
-        writes: &Arc<Writes>,
-        forwarder: &Arc<Forwarder>,
-        transactions: &Arc<Transactions>,
-        groups: Arc<Groups>,
-        queues: Arc<Queues>,
+        local: &Arc<LocalBroker>,
+        controller: &Arc<ControllerLink>,
+        features: Features,
         access: Arc<AccessControl>,
+        warnings: Arc<SecurityWarnings>,
     ) -> Operations {
+        let Features { logs, transactions, schemas, delays, groups, queues, searches, tiering } = features;
         Operations {
             local: Arc::clone(local),
-            writes: Arc::clone(writes),
-            forwarder: Arc::clone(forwarder),
-            admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
-            cluster: cluster::Cluster(Arc::clone(forwarder)),
-            records: records::Records(Arc::clone(forwarder)),
-            delays: Arc::clone(&writes.delays),
-            schemas: Arc::clone(&writes.schemas),
-            searches: Searches::new(Arc::clone(forwarder)),
-            transactions: transactions::TransactionCalls {
-                transactions: Arc::clone(transactions),
-                forwarder: Arc::clone(forwarder),
+            controller: Arc::clone(controller),
+            admin: admin::Admin {
+                local: Arc::clone(local),
+                controller: Arc::clone(controller),
+                tiering: Arc::clone(&tiering),
             },
-            users: users::Users { local: Arc::clone(local), access, passwords: Passwords::default() },
+            cluster: cluster::Cluster {
+                local: Arc::clone(local),
+                controller: Arc::clone(controller),
+                warnings,
+            },
+            users: users::Users {
+                local: Arc::clone(local),
+                controller: Arc::clone(controller),
+                access,
+                passwords: Passwords::default(),
+            },
+            logs,
+            delays,
             groups,
             queues,
+            schemas,
+            searches,
+            tiering,
+            transactions,
         }
     }
 
@@ -147,7 +158,7 @@ impl Operations {
         caller: &Caller,
         call: ClassicCall,
     ) -> Result<Answer<ClassicReply>, ApiError> {
-        checked(caller, "classic_group", call, |call| classic::step(&self.groups, caller, call)).await
+        checked(caller, "classic_group", call, |call| self.groups.classic_step(caller, call)).await
     }
 
     /// The numbers of partitions and replicas that a new topic gets by default. The controllers tell them for a topic
@@ -169,7 +180,7 @@ impl Operations {
     /// The state of the controllers' Raft group.
     pub async fn describe_quorum(&self, caller: &Caller) -> Result<DescribeQuorumResponse, ApiError> {
         caller.access.check(Operation::Describe, Resource::CLUSTER)?;
-        self.local.controller.describe_quorum(self.local.config.intervals.controller_call).await
+        self.controller.describe_quorum(self.local.config.intervals.controller_call).await
     }
 
     /// The id and the address of each controller. They must not reach a caller who may not describe the cluster.
@@ -192,7 +203,7 @@ impl Operations {
     pub fn missing_topics(&self, caller: &Caller, subscription: &v1::GroupSubscription) -> Vec<String> {
         let may_read = |topic: &String| caller.access.may(Operation::Read, Resource::topic(topic));
         match subscription.topics.iter().all(may_read) {
-            true => options::missing_topics(&self.groups, subscription),
+            true => self.groups.missing_topics(subscription),
             false => Vec::new(),
         }
     }

@@ -2,11 +2,10 @@
 
 use super::{Answer, Operations, checked};
 use crate::access::{Caller, CheckedRequest};
-use crate::queue::calls;
-use crate::queue::deliver::{Delivered, LeaveGuard};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, QueueCall, QueueReply};
+use thalweg_queues::{Delivered, LeaveGuard};
 
 impl Operations {
     /// Checks that this broker leads a partition.
@@ -16,7 +15,7 @@ impl Operations {
 
     /// Sends a heartbeat, settles records, or leaves.
     pub async fn share_step(&self, caller: &Caller, call: QueueCall) -> Result<Answer<QueueReply>, ApiError> {
-        checked(caller, "share_step", call, |call| calls::share_step(&self.queues, caller, call)).await
+        checked(caller, "share_step", call, |call| self.queues.share_step(caller, call)).await
     }
 
     /// Locks records, and reads their batches.
@@ -32,7 +31,7 @@ impl Operations {
             step: Some(Step::Lock(wanted.clone())),
         };
         call.check(&caller.access)?;
-        let delivered = calls::share_fetch(&self.queues, caller, group, wanted).await?;
+        let delivered = self.queues.share_fetch(caller, group, wanted).await?;
         // The caller may have lost a right while it waited.
         call.check(&caller.access).map(|()| delivered)
     }
@@ -40,6 +39,6 @@ impl Operations {
     /// A guard that ends the locks of a session when it is dropped. It needs no right, because nobody can guess the
     /// number of another session.
     pub fn share_session(&self, group: &str, leave: LeaveQueue) -> Option<LeaveGuard> {
-        calls::leave_on_drop(&self.queues, group, leave)
+        self.queues.leave_on_drop(group, leave)
     }
 }

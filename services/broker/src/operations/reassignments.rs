@@ -1,11 +1,11 @@
 //! Reassignments in progress. The metadata lists them, and the partitions' leaders report the progress.
 
 use super::describe::MAX_NAMES;
-use crate::forward::Forwarder;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::LocalBroker;
 use thalweg_core::metadata::balance::obstacle;
 use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_core::{BrokerId, PartitionId};
@@ -26,12 +26,12 @@ type Key = (String, i32);
 /// Lists the reassignments of the named topics, or of all topics if none is named. Includes the progress that
 /// leaders report in time.
 pub async fn list(
-    forwarder: Arc<Forwarder>,
+    local: Arc<LocalBroker>,
     request: &v1::ListReassignmentsRequest,
     until: Instant,
 ) -> Result<v1::ListReassignmentsResponse, ApiError> {
     let (mut listed, leaders) = {
-        let image = forwarder.engine.metadata.image();
+        let image = local.engine.metadata.image();
         let under_way = under_way(&image, request)?;
         let leaders: BTreeSet<BrokerId> = under_way.iter().map(|(_, _, state)| state.leader).collect();
         let listed: BTreeMap<Key, v1::Reassignment> =
@@ -40,8 +40,8 @@ pub async fn list(
     };
     let until = until.min(Instant::now() + PROGRESS_TIMEOUT);
     let asked = leaders.into_iter().filter(|leader| *leader != BrokerId::NONE).map(|leader| {
-        let (forwarder, request) = (Arc::clone(&forwarder), request.clone());
-        async move { (leader, progress(&forwarder, leader, request, until).await) }
+        let (local, request) = (Arc::clone(&local), request.clone());
+        async move { (leader, progress(&local, leader, request, until).await) }
     });
     let mut answers = stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS);
     while let Some((leader, answer)) = answers.next().await {
@@ -65,29 +65,29 @@ pub async fn list(
 }
 
 async fn progress(
-    forwarder: &Forwarder,
+    local: &LocalBroker,
     leader: BrokerId,
     request: v1::ListReassignmentsRequest,
     until: Instant,
 ) -> Result<v1::ListReassignmentsResponse, ApiError> {
-    if leader == forwarder.config.node_id {
-        return list_led_here(forwarder, &request);
+    if leader == local.config.node_id {
+        return list_led_here(local, &request);
     }
     let call =
         |channel, request| async move { AdminServiceClient::new(channel).list_reassignments(request).await };
-    forwarder.peers.call(leader, until, request, call).await.map_err(|failure| failure.into_error())
+    local.peers.call(leader, until, request, call).await.map_err(|failure| failure.into_error())
 }
 
 /// Lists the reassignments of partitions that this broker leads, with their progress.
 pub fn list_led_here(
-    forwarder: &Forwarder,
+    local: &LocalBroker,
     request: &v1::ListReassignmentsRequest,
 ) -> Result<v1::ListReassignmentsResponse, ApiError> {
-    let image = forwarder.engine.metadata.image();
+    let image = local.engine.metadata.image();
     let under_way = under_way(&image, request)?;
     let reassignments = under_way.iter().filter_map(|found| {
         let (topic, index, state) = found;
-        match forwarder.engine.replicas.find(topic.name.as_str(), *index) {
+        match local.engine.replicas.find(topic.name.as_str(), *index) {
             Lookup::Found(partition) if partition.leading().is_some() => {
                 let mut reported = described(&image, found);
                 reported.log_bytes = Some(partition.log().size_bytes());

@@ -2,16 +2,13 @@
 
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
-use crate::byte_budget::Charge;
-use crate::group::in_transaction::add_in_shared_epoch;
-use crate::produce::shared_epoch;
-use crate::transaction::end_in_epoch;
-use crate::transaction::join::Transaction;
+use thalweg_cluster_logs::transaction::Transaction;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
 use thalweg_core::transaction::TransactionalWrite;
 use thalweg_partition::append::Write;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::Charge;
 
 impl Operations {
     /// Whether the cluster's feature level allows these operations.
@@ -29,7 +26,7 @@ impl Operations {
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         caller.access.check(Operation::Write, Resource::transactional_id(id))?;
         let transaction = Transaction::named(id, producer_id, epoch.into())?;
-        shared_epoch::add_partitions(&self.writes, caller, &transaction, partitions).await
+        self.logs.add_to_transaction(caller, &transaction, partitions).await
     }
 
     /// Appends batches of a transaction. Keep each charge until its write is acknowledged.
@@ -38,11 +35,7 @@ impl Operations {
         caller: &Caller,
         write: TransactionalWrite<'_>,
     ) -> Vec<Result<(Write, Charge), ApiError>> {
-        let writes = &self.writes;
-        let charges =
-            Vec::from_iter(write.batches.iter().map(|batch| writes.in_flight.charge(batch.bytes.len())));
-        let written = shared_epoch::append(writes, caller, write).await;
-        written.into_iter().zip(charges).map(|(write, charge)| Ok((write?, charge))).collect()
+        self.logs.append_in_transaction(caller, write).await
     }
 
     /// Commits offsets in a transaction. With `only_verifies`, the group must be part of it. A commit without
@@ -53,7 +46,7 @@ impl Operations {
         request: v1::AddOffsetsRequest,
         only_verifies: bool,
     ) -> Result<Answer<v1::AddOffsetsResponse>, ApiError> {
-        let work = |request| add_in_shared_epoch(&self.groups, caller, request, only_verifies);
+        let work = |request| self.groups.add_offsets_in_epoch(caller, request, only_verifies);
         checked(caller, "add_offsets", request, work).await
     }
 
@@ -63,7 +56,7 @@ impl Operations {
         caller: &Caller,
         request: v1::EndTransactionRequest,
     ) -> Result<Answer<v1::EndTransactionResponse>, ApiError> {
-        let work = |request| end_in_epoch(&self.transactions.transactions, caller, request);
+        let work = |request| self.transactions.end_in_epoch(caller, request);
         checked(caller, "end_transaction", request, work).await
     }
 }

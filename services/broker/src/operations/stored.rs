@@ -2,13 +2,11 @@
 
 use super::Operations;
 use crate::access::Caller;
-use crate::byte_budget::Charge;
-use crate::local::acks::{timed_out, wait_for_acks};
-use crate::produce::{batch, topic_settings};
-use crate::read::stored::Fetcher;
-use crate::transaction::partition::to_proto;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::Fetcher;
+use thalweg_cluster_logs::api::topic_settings;
+use thalweg_cluster_logs::local::acks::{timed_out, wait_for_acks};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
 use thalweg_core::topic_changes::SetAsideTopics;
@@ -21,6 +19,8 @@ use thalweg_partition::transaction::producers;
 use thalweg_partition::{DirState, errors};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
+use thalweg_runtime::byte_budget::Charge;
+use thalweg_transactions::producer_state;
 use tokio::time::Instant;
 
 /// The longest wait in [`Operations::wait_until_readable`].
@@ -33,21 +33,14 @@ impl Operations {
         self.local.in_flight.room().await;
     }
 
-    /// Checks a batch against the schemas of its topic. Call this before it is appended.
-    pub async fn validate(&self, caller: &Caller, batch: &BatchToWrite<'_>) -> Result<(), ApiError> {
-        self.schemas.validate_batch(&caller.access, batch.topic, &batch.bytes).await
-    }
-
-    /// Appends a batch outside of transactions. Keep the charge until the write is acknowledged.
+    /// Appends batches outside of transactions. Keep each charge until its write is acknowledged.
     pub async fn append(
         &self,
         caller: &Caller,
-        batch: BatchToWrite<'_>,
+        batches: Vec<BatchToWrite<'_>>,
         acks: Acks,
-    ) -> Result<(Write, Charge), ApiError> {
-        let writes = &self.writes;
-        let charge = writes.in_flight.charge(batch.bytes.len());
-        Ok((batch::append(writes, &caller.access, batch, acks).await?, charge))
+    ) -> Vec<Result<(Write, Charge), ApiError>> {
+        self.logs.append_batches(caller, batches, acks).await
     }
 
     /// The records for which a topic has refused a batch, each with its index and its error.
@@ -128,7 +121,8 @@ impl Operations {
             Lookup::Failed(error) => return Err(error),
             _ => return Err(engine.not_led_here(topic, partition)),
         };
-        let producers = Vec::from_iter(producers(&replica, false, usize::MAX).into_iter().map(to_proto));
+        let producers =
+            Vec::from_iter(producers(&replica, false, usize::MAX).into_iter().map(producer_state));
         let charge = self.local.answers.charge(size_of_val(&producers[..]));
         Ok((producers, charge))
     }

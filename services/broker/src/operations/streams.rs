@@ -2,13 +2,9 @@
 
 use super::Operations;
 use crate::access::{Caller, CheckedRequest, Source, check_assignments, check_member};
-use crate::group::subscribe;
-use crate::produce::fence::Writer;
-use crate::stream::MessageStream;
-use crate::{forward, produce, queue, read};
 use futures_util::StreamExt;
 use std::sync::Arc;
-use thalweg_core::metadata::limits::MAX_PARTITIONS;
+use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_proto::{ApiError, v1};
 
 impl Operations {
@@ -18,14 +14,7 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> MessageStream<v1::ProduceStreamResponse> {
-        match caller.source {
-            Source::Client => {
-                forward::produce_stream::serve(Arc::clone(&self.forwarder), caller.access, inbound)
-            }
-            Source::Server { .. } => {
-                produce::stream::serve(Arc::clone(&self.writes), inbound, Writer::of(&caller))
-            }
-        }
+        self.logs.produce_stream(caller, inbound)
     }
 
     /// Reads the partitions that a stream of requests assigns.
@@ -34,16 +23,12 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::FetchStreamRequest>,
     ) -> MessageStream<v1::FetchStreamResponse> {
-        let forwarder = Arc::clone(&self.forwarder);
+        let logs = Arc::clone(&self.logs);
         match caller.source {
             Source::Client => Box::pin(check_assignments(caller.access, inbound, move |allowed| {
-                forward::fetch_stream::serve(forwarder, Box::pin(allowed))
+                logs.fetch_stream(Source::Client, Box::pin(allowed))
             })),
-            // Another broker may read more partitions on one stream than a client, because a group member can
-            // have that many here.
-            Source::Server { .. } => {
-                read::fetch_stream::serve(Arc::clone(&self.local), inbound, MAX_PARTITIONS)
-            }
+            source @ Source::Server { .. } => logs.fetch_stream(source, inbound),
         }
     }
 
@@ -54,12 +39,7 @@ impl Operations {
         request: v1::TailRequest,
     ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
         request.check(&caller.access)?;
-        Ok(match caller.source {
-            Source::Client => {
-                Box::pin(forward::tail::tail(Arc::clone(&self.forwarder), request, caller.deadline).await?)
-            }
-            Source::Server { .. } => Box::pin(read::tail::tail(Arc::clone(&self.local), request).await?),
-        })
+        self.logs.tail(caller, request).await
     }
 
     /// Serves one member of a group.
@@ -70,10 +50,8 @@ impl Operations {
     ) -> MessageStream<v1::SubscribeResponse> {
         // The stream's deadline does not shorten its calls to the coordinator.
         let (groups, caller) = (Arc::clone(&self.groups), Caller { deadline: None, ..caller });
-        check_member(caller.access.clone(), inbound, move |checked| {
-            subscribe::serve(groups, caller, checked.boxed())
-        })
-        .boxed()
+        check_member(caller.access.clone(), inbound, move |checked| groups.subscribe(caller, checked.boxed()))
+            .boxed()
     }
 
     /// Serves one worker of a queue.
@@ -82,7 +60,7 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::WorkRequest>,
     ) -> MessageStream<v1::WorkResponse> {
-        queue::work::serve(Arc::clone(&self.queues), Caller { deadline: None, ..caller }, inbound)
+        Arc::clone(&self.queues).work(Caller { deadline: None, ..caller }, inbound, CheckedRequest::check)
     }
 
     /// Follows the changes of brokers and topics.

@@ -2,28 +2,29 @@
 
 use super::admin::Admin;
 use super::cluster::Cluster;
-use super::records::Records;
-use super::transactions::TransactionCalls;
 use super::users::Users;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
-use crate::delay::calls as delay;
-use crate::group::{in_transaction, list, member, poll, reset};
-use crate::queue::calls as queue;
-use crate::schemas::Schemas;
-use crate::search::Searches;
-use crate::store;
-use thalweg_proto::{ApiError, v1};
+use thalweg_cluster_logs::{CallFuture, ClusterLogs};
+use thalweg_delays::Delays;
+use thalweg_groups::Groups;
+use thalweg_proto::v1;
+use thalweg_queues::Queues;
+use thalweg_registry::Schemas;
+use thalweg_search::Searches;
+use thalweg_tiering::Tiering;
+use thalweg_transactions::Transactions;
 
 /// Defines a method of [`Operations`] for each line: its name, its request and answer, the part that it works
-/// on, and the function that does the work. The method runs that function only through [`checked`].
+/// on, and the function that does the work. The method runs that function only through [`checked`]. Its
+/// future is boxed, so that each front end does not compile it again (ADR 24).
 macro_rules! operations {
     ($($name:ident($Request:ident) -> $Answer:ident, $part:ident: $work:path;)+) => {
         impl Operations {
             $(
                 #[doc = concat!("Serves a [`v1::", stringify!($Request), "`], if the caller has the rights for it.")]
-                pub async fn $name(&self, caller: &Caller, request: v1::$Request) -> Result<Answer<v1::$Answer>, ApiError> {
-                    checked(caller, stringify!($name), request, |request| $work(&self.$part, caller, request)).await
+                pub fn $name<'a>(&'a self, caller: &'a Caller, request: v1::$Request) -> CallFuture<'a, Answer<v1::$Answer>> {
+                    Box::pin(checked(caller, stringify!($name), request, |request| $work(&self.$part, caller, request)))
                 }
             )+
         }
@@ -56,7 +57,7 @@ operations! {
     create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse, admin: Admin::create_partitions;
     describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse, admin: Admin::describe_configs;
     alter_configs(AlterConfigsRequest) -> AlterConfigsResponse, admin: Admin::alter_configs;
-    delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse, admin: Admin::delete_records;
+    delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse, logs: ClusterLogs::delete_records;
     elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse, admin: Admin::elect_leaders;
     reassign_partitions(ReassignPartitionsRequest) -> ReassignPartitionsResponse, admin: Admin::reassign_partitions;
     list_reassignments(ListReassignmentsRequest) -> ListReassignmentsResponse, admin: Admin::list_reassignments;
@@ -70,62 +71,62 @@ operations! {
     delete_set_aside(DeleteSetAsideRequest) -> DeleteSetAsideResponse, admin: Admin::delete_set_aside;
     describe_features(DescribeFeaturesRequest) -> DescribeFeaturesResponse, admin: Admin::describe_features;
     upgrade_features(UpgradeFeaturesRequest) -> UpgradeFeaturesResponse, admin: Admin::upgrade_features;
-    list_stored_topics(ListStoredTopicsRequest) -> ListStoredTopicsResponse, groups: store::list_stored_topics;
-    restore_stored_topic(RestoreStoredTopicRequest) -> RestoreStoredTopicResponse, groups: store::restore_stored_topic;
-    claim_store(ClaimStoreRequest) -> ClaimStoreResponse, groups: store::claim_store;
+    list_stored_topics(ListStoredTopicsRequest) -> ListStoredTopicsResponse, tiering: Tiering::list_stored_topics;
+    restore_stored_topic(RestoreStoredTopicRequest) -> RestoreStoredTopicResponse, tiering: Tiering::restore_stored_topic;
+    claim_store(ClaimStoreRequest) -> ClaimStoreResponse, tiering: Tiering::claim_store;
 
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse, cluster: Cluster::describe_cluster;
     describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse, cluster: Cluster::describe_broker;
     describe_usage(DescribeUsageRequest) -> DescribeUsageResponse, cluster: Cluster::describe_usage;
     metadata(MetadataRequest) -> MetadataResponse, cluster: Cluster::metadata;
 
-    produce(ProduceRequest) -> ProduceResponse, records: Records::produce;
-    init_producer(InitProducerRequest) -> InitProducerResponse, records: Records::init_producer;
+    produce(ProduceRequest) -> ProduceResponse, logs: ClusterLogs::produce;
+    init_producer(InitProducerRequest) -> InitProducerResponse, transactions: Transactions::init_producer;
 
-    fetch(FetchRequest) -> FetchResponse, records: Records::fetch;
+    fetch(FetchRequest) -> FetchResponse, logs: ClusterLogs::fetch;
     search(SearchRequest) -> SearchResponse, searches: Searches::search;
-    list_offsets(ListOffsetsRequest) -> ListOffsetsResponse, records: Records::list_offsets;
+    list_offsets(ListOffsetsRequest) -> ListOffsetsResponse, logs: ClusterLogs::list_offsets;
 
-    add_offsets(AddOffsetsRequest) -> AddOffsetsResponse, groups: in_transaction::add;
-    end_transaction(EndTransactionRequest) -> EndTransactionResponse, transactions: TransactionCalls::end_transaction;
-    list_transactions(ListTransactionsRequest) -> ListTransactionsResponse, transactions: TransactionCalls::list_transactions;
-    describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse, transactions: TransactionCalls::describe_transactions;
-    abort_transaction(AbortTransactionRequest) -> AbortTransactionResponse, transactions: TransactionCalls::abort_transaction;
-    resolve_transaction(ResolveTransactionRequest) -> ResolveTransactionResponse, transactions: TransactionCalls::resolve_transaction;
-    describe_producers(DescribeProducersRequest) -> DescribeProducersResponse, transactions: TransactionCalls::describe_producers;
+    add_offsets(AddOffsetsRequest) -> AddOffsetsResponse, groups: Groups::add_offsets;
+    end_transaction(EndTransactionRequest) -> EndTransactionResponse, transactions: Transactions::end_transaction;
+    list_transactions(ListTransactionsRequest) -> ListTransactionsResponse, transactions: Transactions::list_transactions;
+    describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse, transactions: Transactions::describe_transactions;
+    abort_transaction(AbortTransactionRequest) -> AbortTransactionResponse, transactions: Transactions::abort_transaction;
+    resolve_transaction(ResolveTransactionRequest) -> ResolveTransactionResponse, transactions: Transactions::resolve_transaction;
+    describe_producers(DescribeProducersRequest) -> DescribeProducersResponse, transactions: Transactions::describe_producers;
 
-    join(JoinRequest) -> JoinResponse, groups: poll::join;
-    poll(PollRequest) -> PollResponse, groups: poll::poll;
-    heartbeat(HeartbeatRequest) -> HeartbeatResponse, groups: member::heartbeat;
-    leave(LeaveRequest) -> LeaveResponse, groups: member::leave;
-    commit_offsets(CommitOffsetsRequest) -> CommitOffsetsResponse, groups: member::commit_at_once;
-    fetch_offsets(FetchOffsetsRequest) -> FetchOffsetsResponse, groups: member::fetch_offsets;
-    list_groups(ListGroupsRequest) -> ListGroupsResponse, groups: list::list;
-    describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse, groups: list::describe;
-    delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse, groups: list::delete;
-    delete_offsets(DeleteOffsetsRequest) -> DeleteOffsetsResponse, groups: list::delete_offsets;
-    reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, groups: reset::reset;
+    join(JoinRequest) -> JoinResponse, groups: Groups::join;
+    poll(PollRequest) -> PollResponse, groups: Groups::poll;
+    heartbeat(HeartbeatRequest) -> HeartbeatResponse, groups: Groups::heartbeat;
+    leave(LeaveRequest) -> LeaveResponse, groups: Groups::leave;
+    commit_offsets(CommitOffsetsRequest) -> CommitOffsetsResponse, groups: Groups::commit_offsets;
+    fetch_offsets(FetchOffsetsRequest) -> FetchOffsetsResponse, groups: Groups::fetch_offsets;
+    list_groups(ListGroupsRequest) -> ListGroupsResponse, groups: Groups::list_groups;
+    describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse, groups: Groups::describe_groups;
+    delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse, groups: Groups::delete_groups;
+    delete_offsets(DeleteOffsetsRequest) -> DeleteOffsetsResponse, groups: Groups::delete_offsets;
+    reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, groups: Groups::reset_offsets;
 
-    receive(ReceiveRequest) -> ReceiveResponse, queues: queue::receive;
-    settle(SettleRequest) -> SettleResponse, queues: queue::settle;
-    configure_queue(ConfigureQueueRequest) -> ConfigureQueueResponse, queues: queue::configure;
-    describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: queue::describe;
-    list_dead_records(ListDeadRecordsRequest) -> ListDeadRecordsResponse, queues: queue::list_dead;
-    retry_dead_records(RetryDeadRecordsRequest) -> RetryDeadRecordsResponse, queues: queue::retry_dead;
+    receive(ReceiveRequest) -> ReceiveResponse, queues: Queues::receive;
+    settle(SettleRequest) -> SettleResponse, queues: Queues::settle;
+    configure_queue(ConfigureQueueRequest) -> ConfigureQueueResponse, queues: Queues::configure_queue;
+    describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: Queues::describe_queue;
+    list_dead_records(ListDeadRecordsRequest) -> ListDeadRecordsResponse, queues: Queues::list_dead_records;
+    retry_dead_records(RetryDeadRecordsRequest) -> RetryDeadRecordsResponse, queues: Queues::retry_dead_records;
 
-    describe_delays(DescribeDelaysRequest) -> DescribeDelaysResponse, delays: delay::describe;
-    list_delayed_records(ListDelayedRecordsRequest) -> ListDelayedRecordsResponse, delays: delay::list;
-    cancel_delayed_records(CancelDelayedRecordsRequest) -> CancelDelayedRecordsResponse, delays: delay::cancel;
+    describe_delays(DescribeDelaysRequest) -> DescribeDelaysResponse, delays: Delays::describe_delays;
+    list_delayed_records(ListDelayedRecordsRequest) -> ListDelayedRecordsResponse, delays: Delays::list_delayed_records;
+    cancel_delayed_records(CancelDelayedRecordsRequest) -> CancelDelayedRecordsResponse, delays: Delays::cancel_delayed_records;
 
-    register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse, schemas: Schemas::register;
-    find_schema(FindSchemaRequest) -> FindSchemaResponse, schemas: Schemas::find;
-    check_schema(CheckSchemaRequest) -> CheckSchemaResponse, schemas: Schemas::check;
-    get_schema(GetSchemaRequest) -> GetSchemaResponse, schemas: Schemas::get;
-    get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse, schemas: Schemas::get_version;
-    list_schema_versions(ListSchemaVersionsRequest) -> ListSchemaVersionsResponse, schemas: Schemas::list;
-    delete_schema_versions(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse, schemas: Schemas::delete;
-    describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse, schemas: Schemas::describe;
-    configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse, schemas: Schemas::configure;
-    decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse, schemas: Schemas::decode;
-    encode_values(EncodeValuesRequest) -> EncodeValuesResponse, schemas: Schemas::encode;
+    register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse, schemas: Schemas::register_schema;
+    find_schema(FindSchemaRequest) -> FindSchemaResponse, schemas: Schemas::find_schema;
+    check_schema(CheckSchemaRequest) -> CheckSchemaResponse, schemas: Schemas::check_schema;
+    get_schema(GetSchemaRequest) -> GetSchemaResponse, schemas: Schemas::get_schema;
+    get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse, schemas: Schemas::get_schema_version;
+    list_schema_versions(ListSchemaVersionsRequest) -> ListSchemaVersionsResponse, schemas: Schemas::list_schema_versions;
+    delete_schema_versions(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse, schemas: Schemas::delete_schema_versions;
+    describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse, schemas: Schemas::describe_subject;
+    configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse, schemas: Schemas::configure_subject;
+    decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse, schemas: Schemas::decode_records;
+    encode_values(EncodeValuesRequest) -> EncodeValuesResponse, schemas: Schemas::encode_values;
 }

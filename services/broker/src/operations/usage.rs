@@ -2,12 +2,11 @@
 
 use super::cluster::describe_this_broker;
 use crate::access::Caller;
-use crate::forward::Forwarder;
-use crate::local::Local;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::local::LocalBroker;
 use thalweg_core::{BrokerId, Timestamp};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
@@ -26,7 +25,7 @@ const MAX_CONCURRENT_CALLS: usize = 32;
 
 /// Asks all brokers that are not fenced.
 pub async fn of_cluster(
-    forwarder: &Arc<Forwarder>,
+    local: &Arc<LocalBroker>,
     caller: &Caller,
     request: v1::DescribeUsageRequest,
 ) -> Result<v1::DescribeUsageResponse, ApiError> {
@@ -35,16 +34,16 @@ pub async fn of_cluster(
     }
     let until = caller.cap(Instant::now() + TIME_LIMIT);
     let ask = |id: BrokerId| {
-        let (forwarder, request) = (Arc::clone(forwarder), request.clone());
+        let (local, request) = (Arc::clone(local), request.clone());
         async move {
             let call = |channel, request| async move {
                 ReplicationServiceClient::new(channel).describe_own_usage(request).await
             };
-            let usage = if id == forwarder.local.config.node_id {
-                of_broker(Arc::clone(&forwarder.local), request).await
+            let usage = if id == local.config.node_id {
+                of_broker(Arc::clone(&local), request).await
             } else {
                 let request = internal::DescribeOwnUsageRequest { request: Some(request) };
-                let answer = forwarder.peers.call(id, until, request, call).await;
+                let answer = local.peers.call(id, until, request, call).await;
                 answer.map(|answer| answer.usage.unwrap_or_default()).map_err(|failure| failure.into_error())
             };
             let failed =
@@ -52,7 +51,7 @@ pub async fn of_cluster(
             v1::BrokerUsage { broker_id: id.get(), ..usage.unwrap_or_else(failed) }
         }
     };
-    let image = forwarder.engine.metadata.snapshot();
+    let image = local.engine.metadata.snapshot();
     let alive = Vec::from_iter(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
     let brokers = stream::iter(alive).map(ask).buffered(MAX_CONCURRENT_CALLS).collect().await;
     Ok(v1::DescribeUsageResponse { brokers })
@@ -60,7 +59,7 @@ pub async fn of_cluster(
 
 /// The usage of this broker.
 pub async fn of_broker(
-    local: Arc<Local>,
+    local: Arc<LocalBroker>,
     request: v1::DescribeUsageRequest,
 ) -> Result<v1::BrokerUsage, ApiError> {
     // It looks at all partitions, and queries the file systems.
@@ -77,7 +76,7 @@ pub async fn of_broker(
 }
 
 /// The usage of each of these topics that has a replica here, and that of all topics that are not internal.
-fn count(local: &Local, names: &[String]) -> (Vec<v1::Usage>, v1::Usage) {
+fn count(local: &LocalBroker, names: &[String]) -> (Vec<v1::Usage>, v1::Usage) {
     let mut topics: BTreeMap<&str, Option<v1::Usage>> =
         names.iter().map(|name| (name.as_str(), None)).collect();
     let (mut total, image) = (v1::Usage::default(), local.engine.metadata.snapshot());

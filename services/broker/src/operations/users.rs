@@ -1,10 +1,11 @@
 //! Tokens, users, access rules, roles and quotas. Changes go to the controllers, and are
 //! answered when this broker has applied them.
 
-use crate::access::{Access, AccessControl, Caller, Passwords, SecretHash};
-use crate::local::{Local, time_left};
+use crate::access::{Access, AccessControl, Caller, ClientAccess, Passwords, SecretHash};
+use crate::controller::ControllerLink;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
     AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Overreach, PatternType,
@@ -25,7 +26,8 @@ const MAX_LIFETIME_MILLIS: u64 = 1_000 * 366 * 24 * 3_600 * 1_000;
 
 /// The operations on who may do what.
 pub struct Users {
-    pub(super) local: Arc<Local>,
+    pub(super) local: Arc<LocalBroker>,
+    pub(super) controller: Arc<ControllerLink>,
     pub(super) access: Arc<AccessControl>,
     pub(super) passwords: Passwords,
 }
@@ -33,7 +35,7 @@ pub struct Users {
 impl Users {
     /// Makes the changes, and waits until they are in force on this broker.
     pub(super) async fn apply(&self, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
-        let version = self.local.controller.change_access(changes, time_left(until)).await?;
+        let version = self.controller.change_access(changes, time_left(until)).await?;
         let mut versions = self.local.engine.metadata.watch();
         let applied = tokio::select! {
             applied = versions.wait_for(|applied| *applied >= version) => applied.is_ok(),

@@ -1,4 +1,4 @@
-//! The modules of the broker import each other in one direction only.
+//! The layers inside of the broker. `deny.toml` enforces those between its crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -52,6 +52,37 @@ fn no_modules_import_each_other() {
     assert!(imports["grpc"].contains("operations"));
     assert_eq!(in_cycles(imports.clone()), Imports::new());
 
-    imports.get_mut("peers").unwrap().extend(named_modules("use crate::{config, forward};"));
-    assert!(in_cycles(imports).contains_key("peers"));
+    imports.get_mut("access").unwrap().extend(named_modules("use crate::{config, operations};"));
+    assert!(in_cycles(imports).contains_key("access"));
+}
+
+/// The code of each crate in `src/features`, by its name.
+fn features() -> BTreeMap<String, String> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../src/features");
+    let mut features = BTreeMap::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let entry = entry.unwrap();
+        features.insert(entry.file_name().into_string().unwrap(), code(&entry.path().join("src")));
+    }
+    assert!(features["queues"].contains("thalweg_cluster_logs::"));
+    features
+}
+
+#[test]
+fn no_feature_imports_another() {
+    let features = features();
+    for (name, code) in &features {
+        for other in features.keys() {
+            assert!(!code.contains(&format!("thalweg_{other}::")), "{name} imports {other}; declare a trait");
+        }
+    }
+}
+
+#[test]
+fn features_reach_records_through_the_logs_and_not_with_requests_of_the_api() {
+    for (name, code) in features() {
+        for request in ["ProduceRequest", "FetchRequest", "ListOffsetsRequest"] {
+            assert!(!code.contains(request), "{name} builds a {request}; use the trait Logs");
+        }
+    }
 }

@@ -1,0 +1,39 @@
+//! Gives the logs and the features their calls to the controllers.
+
+use super::ControllerLink;
+use std::ops::Range;
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::local::{ControllerCalls, InternalTopic};
+use thalweg_core::{BrokerId, MetadataVersion};
+use thalweg_proto::v1;
+
+impl ControllerCalls for ControllerLink {
+    fn current_version(&self) -> CallFuture<'_, Option<MetadataVersion>> {
+        Box::pin(ControllerLink::current_version(self))
+    }
+
+    fn is_confirmed(&self) -> bool {
+        ControllerLink::is_confirmed(self)
+    }
+
+    fn set_aside_data(&self, within: Duration) -> CallFuture<'_, v1::ListSetAsideResponse> {
+        Box::pin(self.list_set_aside(v1::ListSetAsideRequest {}, within))
+    }
+
+    fn create_internal_topic(
+        &self,
+        topic: InternalTopic,
+        within: Duration,
+    ) -> CallFuture<'_, MetadataVersion> {
+        match topic {
+            InternalTopic::Transactions => Box::pin(self.create_transactions_topic(within)),
+            InternalTopic::Delayed => Box::pin(self.create_delayed_topic(within)),
+            InternalTopic::Schemas { is_forced } => Box::pin(self.create_schemas_topic(is_forced, within)),
+        }
+    }
+
+    fn allocate_producer_ids(&self, broker: BrokerId, within: Duration) -> CallFuture<'_, Range<i64>> {
+        Box::pin(ControllerLink::allocate_producer_ids(self, broker, within))
+    }
+}

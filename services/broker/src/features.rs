@@ -1,0 +1,151 @@
+//! [`Features`]: builds the logs and the features, and connects them.
+//!
+//! Features never import each other. One that needs another declares a trait, and this file implements it.
+
+use crate::access::{AccessControl, owned};
+use crate::config::BrokerConfig;
+use std::sync::Arc;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::hooks::WriteHooks;
+use thalweg_cluster_logs::{CallFuture, ClusterLogs, LocalBroker};
+use thalweg_coordination::CoordinatorClient;
+use thalweg_core::ProducerId;
+use thalweg_core::access::Principal;
+use thalweg_core::batch::BatchError;
+use thalweg_delays::Delays;
+use thalweg_groups::Groups;
+use thalweg_partition::tier::BrokerTier;
+use thalweg_proto::v1;
+use thalweg_queues::Queues;
+use thalweg_registry::Schemas;
+use thalweg_runtime::byte_budget::Charge;
+use thalweg_runtime::{Dialer, Supervisor};
+use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
+use thalweg_tiering::{GroupOffsets, SchemaBackup, Tiering};
+use thalweg_transactions::{ProducerOwners, Transactions};
+
+/// The cluster's logs, and the features on top of them.
+#[derive(Clone)]
+pub struct Features {
+    /// The logs of all partitions.
+    pub logs: Arc<ClusterLogs>,
+    /// Transactions and producer ids.
+    pub transactions: Arc<Transactions>,
+    /// The schema registry.
+    pub schemas: Arc<Schemas>,
+    /// Delayed records.
+    pub delays: Arc<Delays>,
+    /// Consumer groups.
+    pub groups: Arc<Groups>,
+    /// Queues.
+    pub queues: Arc<Queues>,
+    /// Searches for records.
+    pub searches: Arc<Searches>,
+    /// The parts of tiered storage that concern more than one partition.
+    pub tiering: Arc<Tiering>,
+}
+
+impl Features {
+    /// Builds all of them. Starts no task.
+    pub fn new(
+        config: &BrokerConfig,
+        local: &Arc<LocalBroker>,
+        access: Arc<AccessControl>,
+        dialer: Dialer,
+        supervisor: &Supervisor,
+    ) -> Features {
+        let coordinators = Arc::new(CoordinatorClient::new(local, dialer));
+
+        // These take part in writes, so they exist before the logs.
+        let transactions = Arc::new(Transactions::new(local.clone(), coordinators.clone(), access));
+        let schemas = Arc::new(Schemas::new(local.clone(), coordinators.clone()));
+        let delays = Arc::new(Delays::new(local.clone(), transactions.clone(), supervisor));
+        let hooks = WriteHooks {
+            validator: schemas.clone(),
+            transactions: transactions.clone(),
+            delays: delays.clone(),
+        };
+        let logs = Arc::new(ClusterLogs::new(local.clone(), hooks));
+
+        let groups =
+            Arc::new(Groups::new(local.clone(), logs.clone(), coordinators.clone(), transactions.clone()));
+        let queues = Arc::new(Queues::new(logs.clone(), coordinators));
+        let registry = Arc::new(RegistryAdapter(schemas.clone()));
+        let searches = Arc::new(Searches::new(local.clone(), logs.clone(), registry.clone()));
+        let offsets = Arc::new(GroupsAdapter(groups.clone()));
+        let tiering =
+            Arc::new(Tiering::new(local.clone(), logs.clone(), offsets, registry, config.store.is_default));
+        Features { logs, transactions, schemas, delays, groups, queues, searches, tiering }
+    }
+}
+
+impl ProducerOwners for AccessControl {
+    fn is_enforced(&self) -> bool {
+        self.is_on()
+    }
+
+    fn bind(&self, unused: ProducerId, owner: Option<&Principal>) -> ProducerId {
+        self.owners_key().map_or(unused, |key| owned(&key, owner, unused))
+    }
+}
+
+/// The schema registry, as search and tiering use it.
+struct RegistryAdapter(Arc<Schemas>);
+
+impl SchemaDecoder for RegistryAdapter {
+    fn has_registry(&self) -> bool {
+        self.0.exists()
+    }
+
+    fn run<'a>(
+        &'a self,
+        caller: &'a Caller,
+        search: DecodingSearch,
+    ) -> CallFuture<'a, Result<Matches, BatchError>> {
+        self.0.with_decoder(caller, search)
+    }
+}
+
+impl SchemaBackup for RegistryAdapter {
+    fn save<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()> {
+        self.0.save(tier)
+    }
+
+    fn restore<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+    ) -> CallFuture<'a, usize> {
+        self.0.restore(caller, tier, owner)
+    }
+}
+
+/// Consumer groups, as tiering uses them.
+struct GroupsAdapter(Arc<Groups>);
+
+impl GroupOffsets for GroupsAdapter {
+    fn list_groups<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ListGroupsRequest,
+    ) -> CallFuture<'a, (v1::ListGroupsResponse, Charge)> {
+        self.0.list_groups(caller, request)
+    }
+
+    fn fetch_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::FetchOffsetsRequest,
+    ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)> {
+        self.0.fetch_offsets(caller, request)
+    }
+
+    fn commit_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
+        self.0.commit_offsets(caller, request)
+    }
+}

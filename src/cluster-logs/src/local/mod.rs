@@ -1,0 +1,182 @@
+//! [`LocalBroker`]: this broker's own replicas, and its links to the other servers.
+
+pub mod acks;
+mod controllers;
+pub mod session_memory;
+mod set_aside;
+
+pub use controllers::{ControllerCalls, InternalTopic};
+
+use crate::config::LogsConfig;
+use crate::peers::Peers;
+use crate::{BrokerContext, CallFuture};
+use session_memory::SessionMemory;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::{ErrorCode, LeaderEpoch, MetadataVersion, ProducerId};
+use thalweg_partition::replicas::Partition;
+use thalweg_partition::tier::TierContext;
+use thalweg_partition::{Engine, errors};
+use thalweg_proto::ApiError;
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+/// How long to wait until this broker's metadata has the version that the controllers reported.
+const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The least size that a read from a disk counts as. Its first batch can exceed its limit, and it needs a
+/// thread.
+const MIN_DISK_READ_BYTES: usize = 1 << 20;
+
+/// This broker's partitions and metadata, its memory budgets, and its links to the other servers.
+pub struct LocalBroker {
+    /// The broker's configuration.
+    pub config: Arc<LogsConfig>,
+    /// The partition engine: the replicas on this broker and their logs.
+    pub engine: Arc<Engine>,
+    /// The link to the controllers.
+    pub controller: Arc<dyn ControllerCalls>,
+    /// The connections to the other brokers.
+    pub peers: Peers,
+    /// Commits what partitions have in the object store.
+    pub tier: Arc<TierContext>,
+    /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
+    pub answers: Arc<ByteBudget>,
+    /// Limits the buffers of all reads from the disks.
+    pub disk_reads: Arc<ByteBudget>,
+    /// The memory of the fetch sessions of Kafka's clients, and of the watched partitions of polling members.
+    pub session_memory: Arc<SessionMemory>,
+    /// The memory of writes that wait for their acknowledgement.
+    pub in_flight: Arc<ByteBudget>,
+    /// The last result of [`LocalBroker::set_aside_topics`].
+    last_set_aside: set_aside::LastSetAside,
+    /// The unused producer ids of the last block. Concurrent callers wait for the lock, and so share one new
+    /// block.
+    producer_ids: Mutex<Range<i64>>,
+}
+
+impl LocalBroker {
+    /// Creates the memory budgets. Starts no task.
+    pub fn new(
+        config: LogsConfig,
+        engine: Arc<Engine>,
+        controller: Arc<dyn ControllerCalls>,
+        tier: TierContext,
+    ) -> LocalBroker {
+        let limits = config.limits;
+        let answers = ByteBudget::new(limits.fetch_answers_bytes);
+        LocalBroker {
+            config: Arc::new(config),
+            peers: Peers::new(
+                Arc::clone(&engine.connections),
+                Arc::clone(&engine.metadata),
+                Arc::clone(&answers),
+            ),
+            engine,
+            controller,
+            tier: Arc::new(tier),
+            answers,
+            disk_reads: ByteBudget::new(limits.disk_reads_bytes),
+            session_memory: SessionMemory::new(limits.fetch_sessions_bytes),
+            in_flight: ByteBudget::new(limits.in_flight_bytes),
+            last_set_aside: Default::default(),
+            producer_ids: Mutex::default(),
+        }
+    }
+
+    /// The values that every feature of this broker needs.
+    pub fn context(&self) -> BrokerContext {
+        BrokerContext {
+            config: Arc::clone(&self.config),
+            metadata: Arc::clone(&self.engine.metadata),
+            clock: Arc::clone(&self.engine.clock),
+            answers: Arc::clone(&self.answers),
+            shutdown: self.engine.shutdown.clone(),
+        }
+    }
+
+    /// A producer id that nobody uses. The ids come from blocks that the controllers allocate.
+    pub fn new_producer_id(&self, within: Duration) -> CallFuture<'_, ProducerId> {
+        Box::pin(async move {
+            let mut unused = self.producer_ids.lock().await;
+            if unused.is_empty() {
+                *unused = self.controller.allocate_producer_ids(self.config.node_id, within).await?;
+            }
+            let message = "the controllers sent an empty block of producer ids";
+            unused.next().map(ProducerId).ok_or_else(|| ApiError::new(ErrorCode::Internal, message))
+        })
+    }
+
+    /// Waits until there is memory for a read of `max_bytes` from a disk. Keep the charge as long as its
+    /// buffer.
+    pub async fn room_for_disk_read(&self, max_bytes: usize) -> Charge {
+        self.disk_reads.room().await;
+        self.disk_reads.charge(max_bytes.max(MIN_DISK_READ_BYTES))
+    }
+
+    /// When a call must give up waiting. `deadline` is the time by which its answer must be sent, if it has a
+    /// deadline.
+    pub fn until(&self, deadline: Option<Instant>) -> Instant {
+        self.config.until(deadline)
+    }
+
+    /// Waits until this broker's metadata is as new as that of the controllers was when this call began.
+    /// Returns `false` if that cannot be confirmed. Takes at most two seconds, whatever the controllers do.
+    pub async fn wait_for_current_metadata(&self) -> bool {
+        match self.controller.current_version().await {
+            Ok(Some(version)) => {
+                let mut versions = self.engine.metadata.watch();
+                let here = versions.wait_for(|here| *here >= version);
+                matches!(tokio::time::timeout(METADATA_TIMEOUT, here).await, Ok(Ok(_)))
+            }
+            // The controllers have an older version that does not answer this question, as during an upgrade.
+            // Answered heartbeats prove less. But without this fallback, no reader would ever learn that its
+            // offset is beyond the end.
+            Ok(None) => self.controller.is_confirmed(),
+            Err(error) => {
+                tracing::debug!(%error, "the controllers do not confirm the metadata");
+                false
+            }
+        }
+    }
+
+    /// Whether the controllers confirm that this broker still leads the partition in this epoch. No other
+    /// broker has then led it since the epoch began. Takes at most two seconds.
+    pub async fn still_leads(&self, partition: &Partition, epoch: LeaderEpoch) -> bool {
+        let at = partition.topic_partition();
+        let leads = || {
+            let image = self.engine.metadata.image();
+            let state = image.topic(at.topic.as_str()).and_then(|topic| topic.partition(at.partition));
+            state.is_some_and(|state| state.leader == self.config.node_id && state.leader_epoch == epoch)
+        };
+        self.wait_for_current_metadata().await
+            && leads()
+            && partition.leading().is_some_and(|role| role.leader_epoch == epoch)
+    }
+
+    /// Waits until the partitions on this broker have applied a version of the metadata, so that a caller
+    /// can use its change here at once.
+    pub async fn wait_applied(&self, version: u64, until: Instant) -> Result<(), ApiError> {
+        let mut versions = self.engine.replicas.watch();
+        let wanted = MetadataVersion(version);
+        let applied = tokio::select! {
+            applied = versions.wait_for(|applied| *applied >= wanted) => applied.is_ok(),
+            () = tokio::time::sleep_until(until) => false,
+            () = self.engine.shutdown.triggered() => return Err(errors::shutting_down()),
+        };
+        if applied {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            ErrorCode::RequestTimedOut,
+            "the change was made, but this broker has not applied it in time; check the result before you retry",
+        ))
+    }
+}
+
+/// The time from now until `until`; zero if it has passed.
+pub fn time_left(until: Instant) -> Duration {
+    until.saturating_duration_since(Instant::now())
+}

@@ -1,0 +1,218 @@
+//! Writes to the partitions that this broker leads. All of them pass through [`admission`].
+
+mod ack_flush;
+pub mod admission;
+mod appender;
+pub mod batch;
+mod conflict;
+pub mod delayed;
+pub mod fence;
+pub mod group_log;
+mod join_queue;
+mod join_span;
+mod parts;
+pub mod records;
+pub mod request;
+pub mod shared_epoch;
+pub mod stream;
+pub mod stream_commit;
+mod transactional;
+pub mod unary;
+
+pub use parts::Writes;
+
+use ack_flush::{FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
+use appender::{Appender, ValidRequest};
+use rand::Rng;
+use rand::seq::IteratorRandom;
+use records::Target;
+use request::{Acks, ProduceOptions};
+use std::time::Duration;
+use thalweg_client::controllers::MetadataStore;
+use thalweg_core::{BrokerId, Offset, PartitionId};
+use thalweg_partition::Engine;
+use thalweg_partition::append::{Progress, Write};
+use thalweg_partition::topic_settings::TopicSettings;
+use thalweg_proto::{ApiError, v1};
+
+/// A request of which at least one part was appended.
+#[derive(Debug)]
+pub struct AppendedRequest {
+    /// Which acks the answer needs.
+    pub acks: Acks,
+    /// How long to wait for these acks.
+    pub timeout: Duration,
+    parts: Vec<Part>,
+    // For each plain record: the index of its part, and its offset relative to the part's first record.
+    places: Vec<(u32, i32)>,
+}
+
+#[derive(Debug)]
+enum Part {
+    Written(Write),
+    Refused { partition: PartitionId, error: ApiError },
+}
+
+/// Where records go that name no partition. Those without a key go to a random partition that has a leader,
+/// if any has.
+///
+/// Errors: `UNKNOWN_TOPIC`.
+pub fn target(engine: &Engine, topic: &str) -> Result<Target, ApiError> {
+    let image = engine.metadata.image();
+    let found = image.topic(topic).filter(|found| !found.partitions.is_empty());
+    let found = found.ok_or_else(|| engine.not_led_here(topic, 0))?;
+    let count = found.partitions.len() as u32;
+    let random = PartitionId(rand::rng().random_range(0..count) as i32);
+    if found.partition(random).is_some_and(|partition| partition.leader != BrokerId::NONE) {
+        return Ok(Target::ByKey { count, keyless: random });
+    }
+    let led = found.partitions().filter(|(_, partition)| partition.leader != BrokerId::NONE);
+    Ok(Target::ByKey { count, keyless: led.choose(&mut rand::rng()).map_or(random, |(index, _)| index) })
+}
+
+/// The bytes of all keys, values and headers, or of the encoded batch.
+fn payload_bytes(request: &v1::ProduceRequest) -> usize {
+    match &request.payload {
+        Some(v1::produce_request::Payload::RecordBatch(bytes)) => bytes.len(),
+        Some(v1::produce_request::Payload::Records(set)) => set.records.iter().map(record_bytes).sum(),
+        None => 0,
+    }
+}
+
+/// The bytes of a record's key, value and headers.
+fn record_bytes(record: &v1::Record) -> usize {
+    record.key.as_ref().map_or(0, bytes::Bytes::len)
+        + record.value.as_ref().map_or(0, bytes::Bytes::len)
+        + record.headers.iter().map(v1::Header::payload_bytes).sum::<usize>()
+}
+
+/// How much memory a request counts for: its payload, or the size of its decoded records if that is larger.
+/// The second also covers the positions of the records, which are kept until the answer is sent.
+pub fn weight(request: &v1::ProduceRequest) -> usize {
+    let decoded = match &request.payload {
+        Some(v1::produce_request::Payload::Records(set)) => {
+            set.records.len() * std::mem::size_of::<v1::Record>()
+        }
+        _ => 0,
+    };
+    payload_bytes(request).max(decoded)
+}
+
+impl ProduceOptions {
+    fn appended(&self, parts: Vec<Part>, places: Vec<(u32, i32)>) -> AppendedRequest {
+        AppendedRequest { acks: self.acks, timeout: self.timeout, parts, places }
+    }
+}
+
+// === impl AppendedRequest ===
+
+impl AppendedRequest {
+    /// The writes that still wait for acks.
+    pub fn waiting(&self) -> impl Iterator<Item = &Write> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Written(write) if write.is_waiting(self.acks) => Some(write),
+            _ => None,
+        })
+    }
+
+    /// Whether no write waits for acks any more.
+    pub fn is_settled(&self) -> bool {
+        self.waiting().next().is_none()
+    }
+
+    /// Builds the answer from the current state. Writes that still wait for acks get the error `unsettled`. A
+    /// request for one partition fails as a whole.
+    pub fn answer(self, unsettled: impl Fn() -> ApiError) -> Result<v1::ProduceResponse, ApiError> {
+        let is_single = self.parts.len() == 1;
+        let mut results = Vec::with_capacity(self.parts.len());
+        let mut bases = Vec::with_capacity(if self.places.is_empty() { 0 } else { self.parts.len() });
+        for part in &self.parts {
+            let (partition, outcome) = match part {
+                Part::Refused { partition, error } => (*partition, Err(error.clone())),
+                Part::Written(write) => {
+                    let outcome = match write.progress(self.acks) {
+                        Progress::Done => Ok(write),
+                        Progress::Waiting => Err(unsettled()),
+                        Progress::Failed(error) => Err(error),
+                    };
+                    (write.partition.topic_partition().partition, outcome)
+                }
+            };
+            match outcome {
+                Ok(write) => {
+                    results.push(result_of(write, self.acks));
+                    bases.push((partition, Some(write.base_offset)));
+                }
+                Err(error) if is_single => return Err(error),
+                Err(error) => {
+                    results.push(v1::ProduceResult {
+                        partition: partition.get(),
+                        base_offset: Offset::NONE.get(),
+                        last_offset: Offset::NONE.get(),
+                        log_append_time_ms: -1,
+                        error: Some(error.to_proto()),
+                        ..Default::default()
+                    });
+                    bases.push((partition, None));
+                }
+            }
+        }
+        let positions = match self.acks {
+            Acks::None => Vec::new(),
+            _ => self
+                .places
+                .iter()
+                .map(|(part, delta)| {
+                    let (partition, base) = bases[*part as usize];
+                    let offset = base.map_or(Offset::NONE, |base| base.advance(i64::from(*delta)));
+                    v1::RecordPosition { partition: partition.get(), offset: offset.get() }
+                })
+                .collect(),
+        };
+        Ok(v1::ProduceResponse { results, positions, delay_ids: Vec::new() })
+    }
+}
+
+/// The result of one write. It has offsets only if the caller asked for acks.
+fn result_of(write: &Write, acks: Acks) -> v1::ProduceResult {
+    let wants_acks = acks != Acks::None;
+    v1::ProduceResult {
+        partition: write.partition.topic_partition().partition.get(),
+        base_offset: if wants_acks { write.base_offset.get() } else { Offset::NONE.get() },
+        last_offset: if wants_acks { write.last_offset.get() } else { Offset::NONE.get() },
+        log_append_time_ms: if wants_acks { write.log_append_time.as_millis() } else { -1 },
+        log_start_offset: write.log_start.get(),
+        duplicate: wants_acks && write.duplicate,
+        durability: write.durability(acks).map(|(replicas, fsynced)| v1::Durability {
+            replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
+            fsynced,
+            leader_epoch: write.leader_epoch.get(),
+        }),
+        error: None,
+        delay_id_prefix: String::new(),
+    }
+}
+
+/// The settings that a topic's batches are checked against; `None` if the topic does not exist.
+pub fn topic_settings(metadata: &MetadataStore, topic: &str) -> Option<TopicSettings> {
+    metadata.image().topic(topic).map(|topic| TopicSettings::from(&*topic.config))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_counts_for_the_memory_that_it_needs() {
+        let records = |record: v1::Record, count| {
+            let records = v1::RecordSet { records: vec![record; count] };
+            let payload = Some(v1::produce_request::Payload::Records(records));
+            weight(&v1::ProduceRequest { payload, ..Default::default() })
+        };
+        assert!(records(v1::Record::default(), 1000) >= 1000 * std::mem::size_of::<(u32, i32)>());
+        let large = v1::Record { value: Some(vec![0; 10_000].into()), ..Default::default() };
+        assert_eq!(records(large, 3), 30_000);
+        let payload = Some(v1::produce_request::Payload::RecordBatch(vec![0; 100].into()));
+        assert_eq!(weight(&v1::ProduceRequest { payload, ..Default::default() }), 100);
+    }
+}

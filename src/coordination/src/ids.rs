@@ -1,0 +1,51 @@
+//! Checks the ids that consumer groups and queues have in common. Each error names the invalid field.
+
+use thalweg_cluster_logs::BrokerContext;
+use thalweg_cluster_logs::caller::{Caller, max_stored_id_len};
+use thalweg_core::group::ids::MAX_ID_LEN;
+use thalweg_core::group::{GroupId, InstanceId, MemberId};
+use thalweg_proto::ApiError;
+
+/// Checks the ids of groups, members and instances against a limit on their bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Ids(usize);
+
+impl Ids {
+    /// The limit of gRPC.
+    pub const OF_GRPC: Ids = Ids(MAX_ID_LEN);
+
+    /// The limit for a call that may create a group or a member.
+    pub fn of(context: &BrokerContext, caller: &Caller) -> Ids {
+        Ids(caller.max_id_len(&context.metadata.image()))
+    }
+
+    /// The limit for a call about a group that may come from any protocol.
+    pub fn stored(context: &BrokerContext) -> Ids {
+        Ids(max_stored_id_len(&context.metadata.image()))
+    }
+
+    /// Checks a group id.
+    pub fn group(self, id: &str, field: &str) -> Result<GroupId, ApiError> {
+        GroupId::up_to(id, self.0).map_err(|error| ApiError::invalid(field, error.to_string()))
+    }
+
+    /// Checks a member id.
+    pub fn member(self, id: &str, field: &str) -> Result<MemberId, ApiError> {
+        MemberId::up_to(id, self.0).map_err(|error| ApiError::invalid(field, error.to_string()))
+    }
+
+    /// Checks the instance id of a static member. Empty means none.
+    pub fn instance(self, id: &str, field: &str) -> Result<Option<InstanceId>, ApiError> {
+        let id = (!id.is_empty()).then(|| InstanceId::up_to(id, self.0)).transpose();
+        id.map_err(|error| ApiError::invalid(field, error.to_string()))
+    }
+}
+
+/// Checks a client id.
+pub fn client_id(id: &str, field: &str) -> Result<(), ApiError> {
+    if id.len() > MAX_ID_LEN || id.chars().any(char::is_control) {
+        let message = format!("a client id has at most {MAX_ID_LEN} bytes without control characters");
+        return Err(ApiError::invalid(field, message));
+    }
+    Ok(())
+}

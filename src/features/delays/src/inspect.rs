@@ -1,0 +1,275 @@
+//! Counts, lists and cancels the records of a shard that this broker leads.
+
+use super::Delays;
+use super::shard::{LedShard, StoredRecord};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use thalweg_core::delay::stored::Change;
+use thalweg_core::delay::{Place, Shard, Target, TimeRange, Waiting};
+use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::planted::{Bug, planted};
+use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp, TopicId};
+use thalweg_proto::internal::v1::{
+    CancelInShardRequest, CancelInShardResponse, DescribeShardRequest, DescribeShardResponse,
+    ListShardRequest, ListShardResponse,
+};
+use thalweg_proto::{ApiError, v1};
+use tokio::time::Instant;
+use tonic_prost::prost::Message as _;
+
+/// The size at which a list ends, in bytes.
+pub const MAX_LIST_BYTES: usize = 1 << 20;
+/// The most records that a list takes from the index at a time.
+const LISTED_AT_ONCE: usize = 1_024;
+/// Stands for no partition.
+const NO_TARGET: Target = Target { topic_id: TopicId([0; 16]), partition: PartitionId(-1) };
+
+/// The topic that records wait for. `None` if they are undeliverable.
+pub fn topic_of<'a>(
+    image: &'a MetadataImage,
+    target: Target,
+    waiting: &Waiting,
+) -> Option<&'a Arc<TopicImage>> {
+    image
+        .topic(waiting.topic.as_str())
+        .filter(|topic| topic.id == target.topic_id && topic.partition(target.partition).is_some())
+}
+
+/// The records for a topic, or for one of its partitions. Deleted topics with its name count too.
+fn of_topic<'a>(
+    state: &'a Shard,
+    topic: &'a str,
+    partition: Option<i32>,
+) -> impl Iterator<Item = (Target, &'a Waiting)> {
+    state.partitions().filter(move |(target, waiting)| {
+        waiting.topic.as_str() == topic
+            && partition.is_none_or(|partition| partition == target.partition.get())
+    })
+}
+
+/// Adds up counts with the same topic.
+pub fn sum(counts: impl IntoIterator<Item = v1::TopicDelays>) -> Vec<v1::TopicDelays> {
+    let mut sums = BTreeMap::<String, v1::TopicDelays>::new();
+    for one in counts {
+        let Some(sum) = sums.get_mut(&one.topic) else {
+            sums.insert(one.topic.clone(), one);
+            continue;
+        };
+        sum.records += one.records;
+        sum.bytes += one.bytes;
+        sum.undeliverable_records += one.undeliverable_records;
+        sum.lateness_ms = sum.lateness_ms.max(one.lateness_ms);
+        sum.next_due_ms = sum.next_due_ms.into_iter().chain(one.next_due_ms).min();
+    }
+    sums.into_values().collect()
+}
+
+/// Counts the records of a topic, or of all if its name is empty.
+pub fn count(state: &Shard, image: &MetadataImage, now: TimeRange, topic: &str) -> Vec<v1::TopicDelays> {
+    let wanted =
+        state.partitions().filter(|(_, waiting)| topic.is_empty() || waiting.topic.as_str() == topic);
+    sum(wanted.map(|(target, waiting)| {
+        let is_deliverable = topic_of(image, target, waiting).is_some();
+        let next = if is_deliverable { waiting.next() } else { None };
+        v1::TopicDelays {
+            topic: waiting.topic.to_string(),
+            records: waiting.records(),
+            bytes: waiting.bytes(),
+            next_due_ms: next.map(|next| next.due.as_millis()),
+            // By the latest clock, because one that is behind holds records back.
+            lateness_ms: next
+                .and_then(|next| now.latest.millis_since(waiting.late_from(next)).try_into().ok())
+                .unwrap_or(0),
+            undeliverable_records: if is_deliverable { 0 } else { waiting.records() },
+        }
+    }))
+}
+
+/// Serves DescribeShard.
+pub async fn describe(
+    delays: &Arc<Delays>,
+    request: DescribeShardRequest,
+) -> Result<DescribeShardResponse, ApiError> {
+    let shard = delays.shard(request.shard)?;
+    let state = shard.state().await?;
+    Ok(DescribeShardResponse {
+        topics: count(&state, &delays.engine.metadata.image(), shard.now()?, &request.topic),
+    })
+}
+
+/// Serves ListShard.
+pub async fn list(delays: &Arc<Delays>, request: ListShardRequest) -> Result<ListShardResponse, ApiError> {
+    let shard = delays.shard(request.shard)?;
+    let wanted = request.wanted.unwrap_or_default();
+    let mut from = Place { due: Timestamp(request.from_due_ms), offset: Offset(request.from_offset) };
+    let limit = wanted.limit as usize;
+    let mut reader = shard.reader();
+    let mut answer = ListShardResponse::default();
+    let mut bytes = 0;
+    // Another round is needed if records have another id with the same hash.
+    loop {
+        let candidates =
+            next_candidates(&*shard.state().await?, &delays.engine.metadata.image(), &wanted, from);
+        for &Candidate { place, partition, undeliverable } in &candidates {
+            if answer.records.len() == limit || bytes >= MAX_LIST_BYTES {
+                return Ok(ListShardResponse { has_more: true, ..answer });
+            }
+            if let Some(found) = reader
+                .read(place)
+                .await?
+                .filter(|found| wanted.id.is_empty() || found.message.id == wanted.id)
+            {
+                let record = v1::DelayedRecord {
+                    partition: partition.get(),
+                    undeliverable,
+                    ..to_proto(place, &found)
+                };
+                bytes += record.encoded_len();
+                answer.records.push(record);
+            }
+            from = Place { offset: place.offset.advance(1), ..place };
+        }
+        if candidates.len() < LISTED_AT_ONCE {
+            return Ok(answer);
+        }
+    }
+}
+
+/// A record that may belong to a list.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    place: Place,
+    partition: PartitionId,
+    undeliverable: bool,
+}
+
+/// The first candidates for a list, starting at `from`.
+fn next_candidates(
+    state: &Shard,
+    image: &MetadataImage,
+    wanted: &v1::ListDelayedRecordsRequest,
+    from: Place,
+) -> Vec<Candidate> {
+    let mut first = BinaryHeap::new();
+    for (target, waiting) in of_topic(state, &wanted.topic, wanted.partition) {
+        let undeliverable = topic_of(image, target, waiting).is_none();
+        let places: Box<dyn Iterator<Item = Place>> = match wanted.id.as_str() {
+            "" => Box::new(waiting.from(from)),
+            id => Box::new(waiting.with_id(id, from)),
+        };
+        for place in places.filter(|place| waiting.is_committed(*place)) {
+            first.push(Candidate { place, partition: target.partition, undeliverable });
+            if first.len() > LISTED_AT_ONCE && first.pop().is_some_and(|last| last.place == place) {
+                break;
+            }
+        }
+    }
+    first.into_sorted_vec()
+}
+
+fn to_proto(place: Place, StoredRecord { message, headers, stored }: &StoredRecord<'_>) -> v1::DelayedRecord {
+    let record = v1::Record {
+        key: message.key.map(Bytes::copy_from_slice),
+        value: message.value.map(Bytes::copy_from_slice),
+        headers: headers
+            .iter()
+            .map(|header| v1::Header::new(header.key, header.value.map(Bytes::copy_from_slice)))
+            .collect(),
+        timestamp_ms: Some(message.timestamp.as_millis()),
+        offset: place.offset.get(),
+        timestamp_type: v1::TimestampType::CreateTime as i32,
+    };
+    v1::DelayedRecord {
+        id: message.id.to_owned(),
+        due_ms: place.due.as_millis(),
+        stored_ms: stored.as_millis(),
+        record: Some(record),
+        ..Default::default()
+    }
+}
+
+/// Serves CancelInShard.
+pub async fn cancel(
+    delays: &Arc<Delays>,
+    request: CancelInShardRequest,
+    until: Instant,
+) -> Result<CancelInShardResponse, ApiError> {
+    let shard = delays.shard(request.shard)?;
+    let wanted = request.wanted.unwrap_or_default();
+    // A broker whose metadata lacks a new topic would take its records for undeliverable.
+    if wanted.undeliverable && !delays.local.wait_for_current_metadata().await {
+        let message = "the controllers do not confirm which topics exist; retry";
+        return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
+    }
+    let state = shard.state().await?;
+    let is_chosen = |(target, waiting): &(Target, &Waiting)| {
+        !wanted.undeliverable || topic_of(&delays.engine.metadata.image(), *target, waiting).is_none()
+    };
+    let chosen = of_topic(&state, &wanted.topic, wanted.partition).filter(is_chosen);
+    // Records that are stored during the cancellation stay.
+    let targets = Vec::from_iter(chosen.map(|(target, _)| target));
+    let end = state.next_offset();
+    drop(state);
+    let ids = BTreeSet::from_iter(wanted.ids.iter().map(String::as_str));
+    let mut reader = shard.reader();
+    let mut counts = v1::CancelDelayedRecordsResponse::default();
+    for target in targets {
+        let mut from = Offset::ZERO;
+        while from < end {
+            let part =
+                shard.state().await?.waiting(target).and_then(|waiting| waiting.next_part(from, &wanted.ids));
+            let Some((mut places, next)) = part else { break };
+            from = next;
+            places.sort_unstable_by_key(|place| place.offset);
+            let mut matching = Vec::new();
+            for place in places.into_iter().take_while(|place| place.offset < end) {
+                if ids.is_empty()
+                    || reader.read(place).await?.is_some_and(|found| ids.contains(found.message.id))
+                {
+                    matching.push(place);
+                }
+            }
+            remove(delays, &shard, target, matching, wanted.undeliverable, &mut counts).await?;
+            tokio::task::yield_now().await;
+        }
+    }
+    if counts.cancelled == 0 {
+        // A former leader does not know all records. It cannot commit a change, even one that changes
+        // nothing.
+        let _state = shard.state().await?;
+        shard.change([(NO_TARGET, Change::Producer(ProducerId::NONE, None))])?;
+    }
+    shard.committed(until).await?;
+    Ok(CancelInShardResponse { counts: Some(counts) })
+}
+
+/// Appends tombstones for those of the records that still wait, and whose delivery has not begun. If their
+/// topic is deleted, a delivery would never end, so its records are removed too.
+async fn remove(
+    delays: &Delays,
+    shard: &LedShard,
+    target: Target,
+    mut places: Vec<Place>,
+    is_topic_deleted: bool,
+    counts: &mut v1::CancelDelayedRecordsResponse,
+) -> Result<(), ApiError> {
+    let state = shard.state().await?;
+    let Some(waiting) = state.waiting(target) else { return Ok(()) };
+    places.retain(|place| waiting.contains(*place));
+    let is_late = |place: &Place| waiting.is_being_delivered(*place) && !planted(Bug::CancelTooLate);
+    let late = places.iter().filter(|place| is_late(place)).count();
+    let cancelled = (places.len() - late) as u64;
+    places.retain(|place| is_topic_deleted || !is_late(place));
+    if !places.is_empty() {
+        let ends_delivery = places.len() as u64 == waiting.records() && waiting.delivery.is_some();
+        let tombstones = places.iter().map(|place| Change::Waiting(*place, None));
+        let changes = tombstones.chain(ends_delivery.then_some(Change::Delivery(None)));
+        shard.change(changes.map(|change| (target, change)))?;
+    }
+    counts.cancelled += cancelled;
+    counts.too_late += late as u64;
+    delays.cancelled.fetch_add(cancelled, Ordering::Relaxed);
+    Ok(())
+}

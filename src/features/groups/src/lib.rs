@@ -1,0 +1,28 @@
+//! Consumer groups. A client can use any broker, which passes its calls on to the group's coordinator.
+//!
+//! ```text
+//!   client ─► Groups ───────┬─ check, call ────► the group's coordinator
+//!                           ├─ poll, subscribe ─► the same, and the cluster's logs
+//!                           └─ list, reset ─────► several coordinators or leaders
+//! ```
+//!
+//! The broker keeps no state of a group.
+#![forbid(unsafe_code)]
+
+mod call;
+mod check;
+mod classic;
+mod cursor;
+mod groups;
+mod in_transaction;
+mod list;
+mod member;
+mod member_streams;
+mod options;
+mod poll;
+mod reset;
+mod start_offsets;
+mod subscribe;
+mod watches;
+
+pub use groups::Groups;

@@ -1,0 +1,207 @@
+//! The rules of ResetOffsets and Poll, with one broker in memory and a coordinator with fixed replies.
+#![allow(clippy::unwrap_used, reason = "helpers outside of test functions are tests too")]
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use thalweg_cluster_logs::testing::{MemoryBroker, append_values, client, client_denied, no_hooks};
+use thalweg_coordination::testing::from_fn;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_core::{ErrorCode, TopicId};
+use thalweg_groups::Groups;
+use thalweg_proto::internal::v1::group_call::Call;
+use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::v1::partition_data::Data;
+use thalweg_proto::v1::reset_offsets_request::To;
+use thalweg_proto::{ApiError, v1};
+
+const GROUP: &str = "billing";
+const TOPIC: &str = "orders";
+
+/// The coordinator's state of the group.
+#[derive(Default)]
+struct Group {
+    members: usize,
+    /// The committed offset of the topic's only partition.
+    committed: Option<i64>,
+}
+
+impl Group {
+    fn reply(&mut self, topic_id: TopicId, call: Call) -> Reply {
+        match call {
+            Call::DescribeGroup(_) => {
+                let members = vec![Default::default(); self.members];
+                let group = Some(v1::GroupDescription { members, ..Default::default() });
+                let result = v1::GroupResult { group_id: GROUP.into(), group, error: None };
+                Reply::DescribeGroup(v1::DescribeGroupsResponse { groups: vec![result] })
+            }
+            Call::FetchOffsets(_) => {
+                let entry =
+                    |offset| v1::CommittedOffset { topic: TOPIC.into(), offset, ..Default::default() };
+                let offsets = self.committed.into_iter().map(entry).collect();
+                Reply::FetchOffsets(v1::FetchOffsetsResponse { offsets })
+            }
+            Call::CommitOffsets(request) => {
+                self.committed = Some(request.offsets[0].offset);
+                let result = v1::CommitResult { topic: TOPIC.into(), partition: 0, error: None };
+                Reply::CommitOffsets(v1::CommitOffsetsResponse { results: vec![result] })
+            }
+            Call::Heartbeat(_) => {
+                let topic = v1::TopicPartitions { topic_id: topic_id.0.to_vec().into(), ..only_partition() };
+                let assignment = Some(v1::AssignedPartitions { topics: vec![topic] });
+                Reply::Heartbeat(v1::HeartbeatResponse { member_epoch: 1, assignment, ..Default::default() })
+            }
+            other => panic!("unexpected call: {other:?}"),
+        }
+    }
+}
+
+/// A broker with one partition of five records.
+struct Fixture {
+    groups: Groups,
+    group: Arc<Mutex<Group>>,
+    _broker: MemoryBroker,
+}
+
+impl Fixture {
+    async fn start(group: Group) -> Fixture {
+        let broker = MemoryBroker::start().await;
+        let topic_id = broker.create_topic(TOPIC, 1, &[]);
+        let logs = broker.logs(no_hooks());
+        append_values(&*logs, TOPIC, 0, &["a", "b", "c", "d", "e"]).await;
+        let group = Arc::new(Mutex::new(group));
+        let shared = Arc::clone(&group);
+        let coordinators =
+            from_fn(broker.local().context(), move |call| Ok(shared.lock().reply(topic_id, call)));
+        let groups = Groups::new(broker.local(), logs, coordinators, no_hooks().transactions);
+        Fixture { groups, group, _broker: broker }
+    }
+
+    fn committed(&self) -> Option<i64> {
+        self.group.lock().committed
+    }
+
+    async fn reset(&self, request: v1::ResetOffsetsRequest) -> Result<v1::ResetResult, ApiError> {
+        let (mut response, _) = self.groups.reset_offsets(&client(), request).await?;
+        Ok(response.results.pop().unwrap())
+    }
+
+    async fn poll_three(&self, member_id: &str, cursor: &Bytes) -> v1::PollResponse {
+        let request = v1::PollRequest {
+            group_id: GROUP.into(),
+            member_id: member_id.into(),
+            cursor: cursor.clone(),
+            max_records: Some(3),
+            ..Default::default()
+        };
+        let (response, _) = self.groups.poll(&client(), request).await.unwrap();
+        response
+    }
+}
+
+fn only_partition() -> v1::TopicPartitions {
+    v1::TopicPartitions { topic: TOPIC.into(), partitions: vec![0], ..Default::default() }
+}
+
+fn reset_to(to: To) -> v1::ResetOffsetsRequest {
+    v1::ResetOffsetsRequest {
+        group_id: GROUP.into(),
+        topics: vec![only_partition()],
+        to: Some(to),
+        ..Default::default()
+    }
+}
+
+fn position(spec: v1::OffsetSpec, timestamp_ms: i64) -> To {
+    To::Position(v1::ListOffsetsPartition { spec: spec.into(), timestamp_ms, ..Default::default() })
+}
+
+fn values(response: &v1::PollResponse) -> Vec<Bytes> {
+    let Some(Data::Records(set)) = &response.partitions[0].data else { panic!("no records: {response:?}") };
+    set.records.iter().map(|record| record.value.clone().unwrap()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_commits_an_offset_within_the_log() {
+    let fixture = Fixture::start(Group::default()).await;
+    let steps = [
+        (position(v1::OffsetSpec::Latest, 0), 5),
+        (position(v1::OffsetSpec::Earliest, 0), 0),
+        (position(v1::OffsetSpec::Timestamp, i64::MAX), 5),
+        (position(v1::OffsetSpec::Timestamp, 1), 0),
+        (To::Offset(2), 2),
+        (To::Offset(99), 5),
+        (To::ShiftBy(-2), 3),
+        (To::ShiftBy(-99), 0),
+    ];
+    for (to, expected) in steps {
+        let result = fixture.reset(reset_to(to.clone())).await.unwrap();
+        assert_eq!(result.after, expected, "{to:?}");
+        assert_eq!(fixture.committed(), Some(expected), "{to:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dry_run_commits_nothing() {
+    let fixture = Fixture::start(Group { members: 0, committed: Some(1) }).await;
+    let request = v1::ResetOffsetsRequest { dry_run: true, ..reset_to(To::Offset(4)) };
+    let result = fixture.reset(request).await.unwrap();
+    assert_eq!(result.before, Some(1));
+    assert_eq!(result.after, 4);
+    assert_eq!(fixture.committed(), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shift_needs_a_committed_offset() {
+    let fixture = Fixture::start(Group::default()).await;
+    let error = fixture.reset(reset_to(To::ShiftBy(1))).await.unwrap_err();
+    assert_eq!(error.field.as_deref(), Some("shift_by"));
+    assert_eq!(fixture.committed(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_members_refuses_a_reset_and_its_dry_run() {
+    let fixture = Fixture::start(Group { members: 1, committed: Some(1) }).await;
+    for dry_run in [false, true] {
+        let request = v1::ResetOffsetsRequest { dry_run, ..reset_to(To::Offset(4)) };
+        assert_eq!(fixture.reset(request).await.unwrap_err().code, ErrorCode::GroupNotEmpty);
+    }
+    assert_eq!(fixture.committed(), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_topics_that_the_caller_may_read_are_reset() {
+    let fixture = Fixture::start(Group { members: 0, committed: Some(1) }).await;
+    let caller = client_denied(Operation::Read, Resource::topic(TOPIC));
+    let error = fixture.groups.reset_offsets(&caller, reset_to(To::Offset(4))).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::PermissionDenied);
+
+    let all_topics = v1::ResetOffsetsRequest { topics: Vec::new(), ..reset_to(To::Offset(4)) };
+    let error = fixture.groups.reset_offsets(&caller, all_topics.clone()).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::UnknownGroup);
+    assert_eq!(fixture.committed(), Some(1));
+
+    fixture.reset(all_topics).await.unwrap();
+    assert_eq!(fixture.committed(), Some(4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_continues_at_its_cursor_and_can_be_repeated() {
+    let fixture = Fixture::start(Group::default()).await;
+    let options = v1::MemberOptions {
+        group_id: GROUP.into(),
+        subscription: Some(v1::GroupSubscription { topics: vec![TOPIC.into()], ..Default::default() }),
+        offset_reset: v1::OffsetReset::Earliest.into(),
+        ..Default::default()
+    };
+    let joined = fixture.groups.join(&client(), v1::JoinRequest { options: Some(options) }).await.unwrap();
+
+    let first = fixture.poll_three(&joined.member_id, &joined.cursor).await;
+    assert_eq!(values(&first), ["a", "b", "c"]);
+    assert_eq!(first.partitions[0].next_offset, 3);
+    assert_eq!(first.partitions[0].high_watermark, 5);
+    for _ in 0..2 {
+        let second = fixture.poll_three(&joined.member_id, &first.cursor).await;
+        assert_eq!(values(&second), ["d", "e"]);
+    }
+}

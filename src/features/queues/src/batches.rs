@@ -1,0 +1,46 @@
+//! Functions that scans and reads of stored batches have in common.
+
+use std::ops::Range;
+use thalweg_cluster_logs::logs::PartitionRef;
+use thalweg_core::batch::{BatchError, BatchRef};
+use thalweg_core::{ErrorCode, Offset, Timestamp};
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::QueuedPartition;
+
+/// The partition that a coordinator has named.
+pub fn partition_ref(partition: &QueuedPartition) -> Result<PartitionRef, ApiError> {
+    PartitionRef::from_fields(&partition.topic, &partition.topic_id, partition.partition)
+}
+
+/// The error for a stored batch that cannot be decoded.
+pub fn unreadable(error: BatchError) -> ApiError {
+    ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
+}
+
+/// Calls `visit` for each run of consecutive records in a batch, with its offsets, its timestamp and, if
+/// `with_keys`, its key. The batch is decoded only for the keys, or if compaction has left gaps in it.
+pub fn for_each_run(
+    batch: &BatchRef<'_>,
+    with_keys: bool,
+    scratch: &mut Vec<u8>,
+    max_inflated_bytes: usize,
+    mut visit: impl FnMut(Range<Offset>, Timestamp, Option<&[u8]>),
+) -> Result<(), BatchError> {
+    let header = &batch.header;
+    if header.attributes.is_control() || header.record_count == 0 {
+        return Ok(());
+    }
+    let has_gaps = header.record_count - 1 != header.last_offset_delta;
+    if !with_keys && !has_gaps {
+        visit(header.base_offset..header.next_offset(), header.max_timestamp, None);
+        return Ok(());
+    }
+    batch.walk_with_permit(scratch, max_inflated_bytes, |records| {
+        for record in records {
+            let record = record?;
+            let key = if with_keys { record.key } else { None };
+            visit(record.offset..record.offset.advance(1), record.timestamp, key);
+        }
+        Ok(())
+    })
+}

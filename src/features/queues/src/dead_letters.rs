@@ -1,0 +1,220 @@
+//! Copies dead records to a dead-letter topic.
+//!
+//! One call writes one batch to one partition. So the retry of a failed copy creates no duplicates, unless
+//! the batch was written and the response got lost.
+
+use crate::read::{Format, read};
+use crate::{Queues, check};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use thalweg_cluster_logs::api::topic_settings;
+use thalweg_cluster_logs::decode::weight;
+use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
+use thalweg_cluster_logs::{BrokerContext, CallFuture};
+use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp};
+use thalweg_core::compression::Compression;
+use thalweg_core::queue::DEAD_LETTER_HEADER;
+use thalweg_core::{Offset, PartitionId, Timestamp};
+use thalweg_partition::errors::unknown_topic;
+use thalweg_proto::internal::v1::{
+    CopyDeadLettersRequest, CopyDeadLettersResponse, LockedRange, LockedRecords, QueuedPartition,
+};
+use thalweg_proto::{ApiError, v1};
+use tokio::time::Instant;
+
+/// The maximum number of letters in one call.
+const MAX_LETTERS: i64 = 5_000;
+/// The maximum size of the letters in one call, unless the first one is larger.
+const MAX_BYTES: usize = 1 << 20;
+/// The assumed size of a dead record. It decides how much is read at once.
+const ESTIMATED_RECORD_BYTES: u64 = 1 << 10;
+/// A batch needs at most this many bytes more for a record than [`weight`] counts.
+const RECORD_SLACK: usize = 12;
+/// The number of headers that tell where a letter comes from.
+const ORIGIN_HEADERS: usize = 6;
+
+impl Queues {
+    /// Serves CopyDeadLetters. The response has the offset at which the next call continues.
+    pub fn copy_dead_letters(
+        &self,
+        request: CopyDeadLettersRequest,
+        deadline: Option<Instant>,
+    ) -> CallFuture<'_, CopyDeadLettersResponse> {
+        Box::pin(copy(self, request, deadline))
+    }
+}
+
+async fn copy(
+    queues: &Queues,
+    request: CopyDeadLettersRequest,
+    deadline: Option<Instant>,
+) -> Result<CopyDeadLettersResponse, ApiError> {
+    let context = &queues.context;
+    let topic = &request.dead_letter_topic;
+    let settings = topic_settings(&context.metadata, topic).ok_or_else(|| unknown_topic(topic))?;
+    let partition_count = context.metadata.partition_count(topic).ok_or_else(|| unknown_topic(topic))?;
+    // The topic may have changed since the queue was configured.
+    check::dead_letter_topic(context, topic, false)?;
+    let max_letter_bytes = settings.max_message_bytes.saturating_sub(HEADER_LEN);
+    let max_bytes = MAX_BYTES.min(max_letter_bytes);
+
+    let wanted = LockedRecords {
+        partition: request.partition.clone(),
+        ranges: ranges_to_read(&request.ranges),
+        // A random version matches no entry of the cache.
+        log_version: rand::random(),
+    };
+    let source = read(queues, wanted, Format::Records, max_bytes.max(1), context.until(deadline)).await;
+
+    let mut letters = Vec::new();
+    let mut bytes = 0;
+    let mut next_offset = Offset::ZERO;
+    for (offset, record) in by_offset(source.records, &source.deleted) {
+        let letter = letter(record, origin_headers(&request, &source.partition, offset));
+        bytes += size(&letter);
+        if bytes > max_bytes && !letters.is_empty() {
+            break;
+        }
+        letters.push(letter);
+        next_offset = offset.advance(1);
+    }
+    if letters.is_empty() {
+        return Err(source.error.unwrap_or_else(|| ApiError::invalid("ranges", "name at least one record")));
+    }
+    // If a letter is too large, it is the only one.
+    let records = if size(&letters[0]) > max_letter_bytes {
+        // The leader would convert the batch to its topic's codec.
+        let codec = settings.compression.unwrap_or(Compression::Zstd);
+        shrink(context, letters.remove(0), codec, settings.max_message_bytes)
+    } else {
+        NewRecords::Plain(letters)
+    };
+
+    let index = source.partition.partition.rem_euclid(partition_count.max(1).cast_signed());
+    let partition = PartitionRef::named(topic.as_str(), PartitionId(index));
+    queues.logs.append(AppendRequest { partition, records, deadline }).await?;
+    Ok(CopyDeadLettersResponse { next_offset: next_offset.get() })
+}
+
+/// The first [`MAX_LETTERS`] offsets of the dead records.
+fn ranges_to_read(dead_ranges: &[v1::DeadRecords]) -> Vec<LockedRange> {
+    let mut ranges = Vec::new();
+    let mut letters_left = MAX_LETTERS;
+    for dead in dead_ranges {
+        let count = (dead.last_offset - dead.offset + 1).min(letters_left);
+        if count <= 0 {
+            break;
+        }
+        letters_left -= count;
+        ranges.push(LockedRange {
+            offset: dead.offset,
+            end_offset: dead.offset + count,
+            delivery_count: 0,
+            bytes: count.unsigned_abs() * ESTIMATED_RECORD_BYTES,
+        });
+    }
+    ranges
+}
+
+/// The record at each offset, or `None` if it was deleted.
+fn by_offset(records: Vec<v1::Record>, deleted: &[Range<Offset>]) -> BTreeMap<Offset, Option<v1::Record>> {
+    let mut all = BTreeMap::new();
+    for range in deleted {
+        for offset in range.start.get()..range.end.get() {
+            all.insert(Offset(offset), None);
+        }
+    }
+    for record in records {
+        all.insert(Offset(record.offset), Some(record));
+    }
+    all
+}
+
+/// The maximum size of a letter in a batch without compression.
+fn size(letter: &v1::Record) -> usize {
+    weight(letter) + RECORD_SLACK
+}
+
+fn header(name: &str, value: &str) -> v1::Header {
+    let key = format!("{DEAD_LETTER_HEADER}{name}");
+    v1::Header::new(key.as_bytes(), Some(Bytes::copy_from_slice(value.as_bytes())))
+}
+
+/// The headers that tell where the record at `offset` comes from, and why it is dead.
+fn origin_headers(
+    request: &CopyDeadLettersRequest,
+    source: &QueuedPartition,
+    offset: Offset,
+) -> [v1::Header; ORIGIN_HEADERS] {
+    let index = request.ranges.partition_point(|dead| Offset(dead.last_offset) < offset);
+    let dead = &request.ranges[index];
+    [
+        header("topic", &source.topic),
+        header("partition", &source.partition.to_string()),
+        header("offset", &offset.to_string()),
+        header("error", &dead.reason),
+        header("group", &request.group_id),
+        header("deliveries", &dead.delivery_count.to_string()),
+    ]
+}
+
+/// The dead letter for a record, or for one that was deleted.
+fn letter(record: Option<v1::Record>, origin: [v1::Header; ORIGIN_HEADERS]) -> v1::Record {
+    let Some(v1::Record { key, value, mut headers, .. }) = record else {
+        return empty_letter(origin.into());
+    };
+    headers.extend(origin);
+    v1::Record { key, value, headers, ..Default::default() }
+}
+
+/// A letter that has nothing of its record.
+fn empty_letter(mut origin: Vec<v1::Header>) -> v1::Record {
+    origin.push(all_omitted());
+    v1::Record { value: Some(Bytes::new()), headers: origin, ..Default::default() }
+}
+
+/// The last header of an empty letter.
+fn all_omitted() -> v1::Header {
+    header("omitted", "key,value,headers")
+}
+
+/// Compresses a letter that is too large for its topic. If that is not enough, omits parts of it.
+fn shrink(
+    context: &BrokerContext,
+    letter: v1::Record,
+    codec: Compression,
+    max_message_bytes: usize,
+) -> NewRecords {
+    if size(&letter) + HEADER_LEN <= context.config.limits.max_inflated_bytes {
+        let batch = compress(&letter, codec, context.clock.now());
+        if batch.len() <= max_message_bytes {
+            return NewRecords::Batch(batch);
+        }
+    }
+    NewRecords::Plain(vec![omit_parts(letter, max_message_bytes.saturating_sub(HEADER_LEN))])
+}
+
+/// A compressed batch with one letter.
+fn compress(letter: &v1::Record, codec: Compression, now: Timestamp) -> Bytes {
+    let headers: Vec<_> = letter
+        .headers
+        .iter()
+        .map(|header| Header { key: header.stored_key(), value: header.value.as_deref() })
+        .collect();
+    let mut batch = BatchBuilder::new(codec, HEADER_LEN + size(letter));
+    batch.append(now, letter.key.as_deref(), letter.value.as_deref(), &headers);
+    batch.finish(ProducerStamp::NONE)
+}
+
+/// Omits the value of a letter, as the client libraries do. If the letter still exceeds `max_bytes`, omits
+/// the record's key and headers too.
+fn omit_parts(mut letter: v1::Record, max_bytes: usize) -> v1::Record {
+    if letter.headers.last() == Some(&all_omitted()) {
+        return letter;
+    }
+    let origin = letter.headers[letter.headers.len() - ORIGIN_HEADERS..].to_vec();
+    letter.value = Some(Bytes::new());
+    letter.headers.push(header("omitted", "value"));
+    if size(&letter) <= max_bytes { letter } else { empty_letter(origin) }
+}

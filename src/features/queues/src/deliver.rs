@@ -1,0 +1,276 @@
+//! Gets locks from the coordinator, and reads their records.
+
+use crate::Queues;
+use crate::read::{Format, PartitionRecords, offsets_of, read};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::api::millis;
+use thalweg_cluster_logs::caller::{COORDINATOR_WAIT, Caller};
+use thalweg_core::group::GroupId;
+use thalweg_core::{ErrorCode, Offset, Retriable};
+use thalweg_partition::errors::shutting_down;
+use thalweg_proto::internal::v1::leave_queue::Locks;
+use thalweg_proto::internal::v1::queue_call::Step;
+use thalweg_proto::internal::v1::{
+    LeaveQueue, LockRecords, LockedRecords, QueueReply, SettleRecords, Undelivered,
+};
+use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::Charge;
+use tokio::time::Instant;
+
+/// The pause after a failed attempt to get records.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The timeout for reading locked records. It is also at most half of the lock duration.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many partitions of one delivery are read at the same time.
+const PARTITIONS_AT_ONCE: usize = 16;
+/// A call that finds only deleted records continues for at least this long.
+const MIN_SEARCH: Duration = Duration::from_secs(1);
+/// The timeout of a call to the coordinator that runs in the background.
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Locked records for one worker.
+pub struct Delivered {
+    /// The coordinator's reply, without the locked records. Its `lock_ms` is the time that is left.
+    pub reply: QueueReply,
+    /// The whole duration of the locks, in milliseconds.
+    pub lock_duration_ms: u32,
+    partitions: Vec<PartitionRecords>,
+    /// The memory of the records. Keep it until they are sent.
+    pub charge: Charge,
+}
+
+impl Delivered {
+    /// Takes the decoded records. The records of one delivery have the same partition and delivery count.
+    pub(crate) fn take_records(&mut self) -> Vec<v1::Delivery> {
+        let mut deliveries = Vec::new();
+        for PartitionRecords { partition, found, records, .. } in self.partitions.drain(..) {
+            let mut records = records.into_iter();
+            for ranges in found.chunk_by(|one, other| one.delivery_count == other.delivery_count) {
+                let count = ranges.iter().map(|range| (range.end_offset - range.offset) as usize).sum();
+                let delivery_count = ranges[0].delivery_count;
+                deliveries.push(v1::Delivery {
+                    topic: partition.topic.clone(),
+                    partition: partition.partition,
+                    records: records.by_ref().take(count).collect(),
+                    lock_id: self.reply.lock_id,
+                    lock_ms: self.reply.lock_ms,
+                    delivery_count,
+                    is_last_delivery: delivery_count >= self.reply.max_deliveries,
+                });
+            }
+        }
+        deliveries
+    }
+
+    /// Takes the locked ranges of each partition, and the stored batches that contain them.
+    pub fn take_batches(&mut self) -> Vec<(LockedRecords, Bytes)> {
+        let with_ranges = |read: PartitionRecords| {
+            let locked =
+                LockedRecords { partition: Some(read.partition), ranges: read.found, log_version: 0 };
+            (locked, read.batches.freeze())
+        };
+        self.partitions.drain(..).map(with_ranges).collect()
+    }
+}
+
+/// Sends a [`LeaveQueue`] when it is dropped, unless it was dismissed.
+pub struct LeaveGuard {
+    queues: Arc<Queues>,
+    group: GroupId,
+    leave: Option<LeaveQueue>,
+}
+
+impl LeaveGuard {
+    /// A guard that sends this message.
+    pub(crate) fn new(queues: &Arc<Queues>, group: &GroupId, leave: LeaveQueue) -> LeaveGuard {
+        LeaveGuard { queues: Arc::clone(queues), group: group.clone(), leave: Some(leave) }
+    }
+
+    /// Drops the guard without sending its message.
+    pub fn dismiss(mut self) {
+        self.leave = None;
+    }
+}
+
+impl Drop for LeaveGuard {
+    fn drop(&mut self) {
+        // A process that exits may have no runtime any more.
+        if let Some(leave) = self.leave.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(notify(Arc::clone(&self.queues), self.group.clone(), Step::Leave(leave)));
+        }
+    }
+}
+
+/// Tells the coordinator about locks that can end early. If that fails, they expire.
+async fn notify(queues: Arc<Queues>, group: GroupId, step: Step) {
+    let caller = Caller::of_broker(Instant::now() + NOTIFY_TIMEOUT);
+    if let Err(error) = queues.coordinators.queue_step(&caller, &group, step).await {
+        tracing::debug!(%group, %error, "locks of a queue could not be given back");
+    }
+}
+
+/// Locks and reads records. The result is empty if there are none within `wanted.max_wait_ms`. Cancel safe:
+/// records that were locked are given back.
+pub async fn deliver(
+    queues: &Arc<Queues>,
+    caller: &Caller,
+    group: &GroupId,
+    wanted: LockRecords,
+    format: Format,
+) -> Result<Delivered, ApiError> {
+    let context = &queues.context;
+    let started = Instant::now();
+    let mut wait = Duration::from_millis(wanted.max_wait_ms.into());
+    if let Some(deadline) = caller.deadline {
+        let time_left = deadline.saturating_duration_since(started);
+        let time_to_respond = (time_left / 4).min(COORDINATOR_WAIT);
+        wait = wait.min(time_left - time_to_respond);
+    }
+    let until = started + wait;
+    loop {
+        if !context.answers.has_room() {
+            context.answers.refuse();
+            let message = "the memory limit for answers is reached; retry after a pause";
+            return Err(ApiError::new(ErrorCode::Throttled, message));
+        }
+        let lock_id = new_lock_id();
+        let max_wait_ms = millis(until.saturating_duration_since(Instant::now()));
+        let abandon = LeaveQueue { locks: Some(Locks::Abandoned(lock_id)), ..Default::default() };
+        let abandon_on_drop = LeaveGuard::new(queues, group, abandon);
+        let step = Step::Lock(LockRecords { lock_id, max_wait_ms, ..wanted.clone() });
+        let locked = tokio::select! {
+            biased;
+            locked = queues.coordinators.queue_step(caller, group, step) => locked,
+            () = context.shutdown.triggered() => Err(shutting_down()),
+        };
+        let (reply, _charge) = match locked {
+            Ok(locked) => locked,
+            Err(error) => {
+                // After other errors, the coordinator may have locked records.
+                if error.retriable() == Retriable::No {
+                    abandon_on_drop.dismiss();
+                }
+                return Err(error);
+            }
+        };
+        let is_nothing_locked = reply.locked.is_empty();
+        let result = read_locked(queues, group, reply, format, wanted.max_bytes as usize).await;
+        abandon_on_drop.dismiss();
+        let is_final = match &result {
+            Ok(delivered) if is_nothing_locked || !delivered.partitions.is_empty() => true,
+            // All locked records were deleted.
+            Ok(_) => Instant::now() >= until.max(started + MIN_SEARCH),
+            Err(_) => Instant::now() >= until,
+        };
+        if is_final {
+            return result;
+        }
+    }
+}
+
+/// A random id that is not 0, and whose low 16 bits are 0.
+fn new_lock_id() -> u64 {
+    rand::random::<u64>().max(1 << 16) & !0xffff
+}
+
+/// Reads locked records, and gives back those that are not in the result. The first error of a partition is
+/// returned only if no record was read.
+async fn read_locked(
+    queues: &Arc<Queues>,
+    group: &GroupId,
+    mut reply: QueueReply,
+    format: Format,
+    max_bytes: usize,
+) -> Result<Delivered, ApiError> {
+    let started = Instant::now();
+    let lock_duration = Duration::from_millis(reply.lock_ms.into());
+    let until = started + READ_TIMEOUT.min(lock_duration / 2);
+    let mut reads = stream::iter(std::mem::take(&mut reply.locked))
+        .map(|locked| read(queues, locked, format, max_bytes, until))
+        .buffered(PARTITIONS_AT_ONCE);
+
+    let mut partitions = Vec::new();
+    let mut charge = queues.context.answers.charge(0);
+    let mut first_error = None;
+    let mut undelivered = UndeliveredRecords::default();
+    while let Some(mut read) = reads.next().await {
+        let fits = partitions.is_empty() || charge.bytes() + read.bytes <= max_bytes;
+        undelivered.add(&read, fits, reply.lock_id);
+        first_error = first_error.or(read.error.take());
+        if fits && !read.found.is_empty() {
+            charge.grow(read.bytes);
+            partitions.push(read);
+        }
+    }
+    for step in undelivered.into_steps() {
+        let notifying = tokio::spawn(notify(Arc::clone(queues), group.clone(), step));
+        // Without this wait, the next request for locks could overtake the step.
+        if partitions.is_empty() {
+            let _ = tokio::time::timeout(COORDINATOR_WAIT, notifying).await;
+        }
+    }
+    if partitions.is_empty()
+        && let Some(error) = first_error
+    {
+        return Err(error);
+    }
+    reply.lock_ms = millis(lock_duration.saturating_sub(started.elapsed()));
+    Ok(Delivered { reply, lock_duration_ms: millis(lock_duration), partitions, charge })
+}
+
+/// The locked records that the worker does not get, by reason.
+#[derive(Default)]
+struct UndeliveredRecords {
+    no_room: Vec<v1::Settlement>,
+    unreadable: Vec<v1::Settlement>,
+    deleted: Vec<v1::Settlement>,
+}
+
+impl UndeliveredRecords {
+    /// Adds those of one partition. `fits` tells whether the response has room for its found records.
+    fn add(&mut self, read: &PartitionRecords, fits: bool, lock_id: u64) {
+        let settlement = |offsets: Range<Offset>| v1::Settlement {
+            topic: read.partition.topic.clone(),
+            partition: read.partition.partition,
+            offset: offsets.start.get(),
+            last_offset: Some(offsets.end.get() - 1),
+            lock_id,
+            ..Default::default()
+        };
+        if !fits {
+            self.no_room.extend(read.found.iter().map(offsets_of).map(settlement));
+        }
+        let unread = read.unread.iter().map(offsets_of).map(settlement);
+        if read.error.is_some() {
+            self.unreadable.extend(unread);
+        } else {
+            self.no_room.extend(unread);
+        }
+        self.deleted.extend(read.deleted.iter().cloned().map(settlement));
+    }
+
+    /// The steps that give the records back: one for each reason that has any.
+    fn into_steps(self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for (reason, settlements) in [
+            (Undelivered::NoRoom, self.no_room),
+            (Undelivered::Unreadable, self.unreadable),
+            (Undelivered::Deleted, self.deleted),
+        ] {
+            if !settlements.is_empty() {
+                steps.push(Step::Settle(SettleRecords {
+                    settlements,
+                    holder: None,
+                    undelivered: reason.into(),
+                }));
+            }
+        }
+        steps
+    }
+}

@@ -1,0 +1,44 @@
+//! Queues. The group's coordinator decides which worker gets which offsets, and this broker reads the
+//! records.
+//!
+//! ```text
+//!   worker ─► work (stream), calls (unary) ─► deliver ─┬─ lock, settle ─► Coordinators
+//!                                                      └─ read ─► Logs (the nearest replica)
+//!   coordinator ─► scan, dead_letters ─► Logs (at the partition's leader)
+//! ```
+//!
+//! The broker keeps no state of a queue. It checks the permissions for a unary call before it calls this
+//! crate.
+#![forbid(unsafe_code)]
+
+mod batches;
+mod cache;
+mod calls;
+mod check;
+mod dead_letters;
+mod deliver;
+mod read;
+mod scan;
+mod work;
+
+pub use deliver::{Delivered, LeaveGuard};
+
+use cache::Cache;
+use std::sync::Arc;
+use thalweg_cluster_logs::{BrokerContext, Logs};
+use thalweg_coordination::Coordinators;
+
+/// Serves the calls of workers, administrators and coordinators about queues.
+pub struct Queues {
+    context: BrokerContext,
+    logs: Arc<dyn Logs>,
+    coordinators: Arc<dyn Coordinators>,
+    cache: Cache,
+}
+
+impl Queues {
+    /// Creates the queues of a broker. Starts no task.
+    pub fn new(logs: Arc<dyn Logs>, coordinators: Arc<dyn Coordinators>) -> Queues {
+        Queues { context: logs.context().clone(), logs, coordinators, cache: Cache::default() }
+    }
+}

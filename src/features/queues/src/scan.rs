@@ -1,0 +1,190 @@
+//! Tells a coordinator which records a partition has: their offsets, sizes, timestamps and keys.
+
+use crate::Queues;
+use crate::batches::{for_each_run, partition_ref, unreadable};
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::logs::{
+    Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadBatches, ReadRequest,
+    ReadSource,
+};
+use thalweg_core::batch::{BatchError, BatchIter};
+use thalweg_core::partitioner::murmur2;
+use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_partition::errors;
+use thalweg_proto::internal::v1::scan_request::From as Start;
+use thalweg_proto::internal::v1::{ScanRequest, ScanResponse, ScannedRecords};
+use thalweg_proto::{ApiError, Detail};
+use tokio::time::Instant;
+
+/// The bytes to read for each wanted record.
+const READ_BYTES_PER_RECORD: u32 = 2 << 10;
+/// The maximum size of a read.
+const MAX_READ_BYTES: u32 = 4 << 20;
+/// Neighbouring records are reported together if their timestamps differ by less than this.
+const SAME_TIME_MS: u64 = 1_000;
+
+impl Queues {
+    /// Serves Scan: lists the records from an offset on, or finds the offset for a timestamp.
+    pub fn scan(&self, request: ScanRequest, deadline: Option<Instant>) -> CallFuture<'_, ScanResponse> {
+        Box::pin(async move {
+            let start = request.from.ok_or_else(|| ApiError::invalid("from", "it is missing"))?;
+            let partition = partition_ref(&request.partition.clone().unwrap_or_default())?;
+            match start {
+                Start::Offset(offset) => self.scan_from(partition, Offset(offset), &request, deadline).await,
+                Start::TimestampMs(time) => {
+                    let until = self.context.until(deadline);
+                    let offset =
+                        self.find_start(partition, Timestamp(time), isolation_of(&request), until).await?;
+                    Ok(ScanResponse { next_offset: offset.get(), ..ScanResponse::default() })
+                }
+            }
+        })
+    }
+
+    async fn scan_from(
+        &self,
+        partition: PartitionRef,
+        from: Offset,
+        request: &ScanRequest,
+        deadline: Option<Instant>,
+    ) -> Result<ScanResponse, ApiError> {
+        let max_bytes = request.max_records.saturating_mul(READ_BYTES_PER_RECORD).clamp(1, MAX_READ_BYTES);
+        let mut wanted = ReadRequest {
+            isolation: isolation_of(request),
+            // A marker must end the wait: until the queue has passed it, it counts as a waiting record.
+            source: ReadSource::LocalLeader,
+            max_wait: Duration::from_millis(request.max_wait_ms.into()),
+            deadline,
+            ..ReadRequest::one(partition.clone(), from, max_bytes as usize)
+        };
+        wanted.partitions[0].last_epoch = request.last_leader_epoch.map(LeaderEpoch);
+        let mut read = self.logs.read(wanted).await?;
+        let batches = match read.take_one() {
+            Ok(batches) => batches,
+            Err(error) => return move_into_range(error),
+        };
+        let mut response = ScanResponse {
+            records: Vec::new(),
+            next_offset: from.get(),
+            last_leader_epoch: request.last_leader_epoch,
+            log_start_offset: self.logs.local_log_start(&partition).unwrap_or(Offset::ZERO).get(),
+            is_at_end: batches.is_none(),
+        };
+        if request.max_records > 0
+            && let Some(batches) = batches
+        {
+            let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
+            list_records(&mut response, &batches, request, max_inflated_bytes).map_err(unreadable)?;
+        }
+        Ok(response)
+    }
+
+    /// The first offset whose record is not older than `time`, or else the end of the log.
+    async fn find_start(
+        &self,
+        partition: PartitionRef,
+        time: Timestamp,
+        isolation: Isolation,
+        until: Instant,
+    ) -> Result<Offset, ApiError> {
+        let latest = OffsetsRequest {
+            partitions: vec![partition],
+            query: OffsetQuery::Latest,
+            isolation,
+            deadlines: Deadlines::at(until),
+        };
+        // The end comes first, so that no record is skipped that arrives between the two lookups.
+        let end = self.look_up_one(latest.clone()).await?.required()?;
+        if time.as_millis() == i64::MAX {
+            return Ok(end);
+        }
+        let found = self.look_up_one(OffsetsRequest { query: OffsetQuery::AtTime(time), ..latest }).await?;
+        Ok(found.offset.map_or(end, |offset| offset.min(end)))
+    }
+
+    async fn look_up_one(&self, request: OffsetsRequest) -> Result<FoundOffset, ApiError> {
+        let mut results = self.logs.offsets(request).await?;
+        results.pop().ok_or_else(|| errors::internal("an offset is missing", "the leader has sent none"))?
+    }
+}
+
+fn isolation_of(request: &ScanRequest) -> Isolation {
+    if request.is_read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+}
+
+/// Turns `OFFSET_OUT_OF_RANGE` into a response with the offset at which the queue continues. Returns other
+/// errors as they are.
+fn move_into_range(error: ApiError) -> Result<ScanResponse, ApiError> {
+    let Some(Detail::OffsetRange { requested, log_start, high_watermark, parted_at }) = error.detail else {
+        return Err(error);
+    };
+    let nearest = if requested < log_start { log_start } else { high_watermark };
+    Ok(ScanResponse {
+        next_offset: parted_at.unwrap_or(nearest).get(),
+        log_start_offset: log_start.get(),
+        ..ScanResponse::default()
+    })
+}
+
+/// Adds the records of the batches to the response, and advances its position past them.
+fn list_records(
+    response: &mut ScanResponse,
+    batches: &ReadBatches,
+    request: &ScanRequest,
+    max_inflated_bytes: usize,
+) -> Result<(), BatchError> {
+    let from = Offset(response.next_offset);
+    let mut records_left = i64::from(request.max_records);
+    let mut scratch = Vec::new();
+    for batch in BatchIter::new(&batches.bytes) {
+        let batch = batch?;
+        let record_bytes = (batch.bytes.len() / batch.header.record_count.max(1) as usize) as u32;
+        let mut is_truncated = false;
+        for_each_run(&batch, request.with_keys, &mut scratch, max_inflated_bytes, |run, time, key| {
+            let start = run.start.max(from);
+            let end = run.end.min(start.advance(records_left));
+            is_truncated |= end < run.end;
+            if end <= start {
+                return;
+            }
+            let count = end.get() - start.get();
+            let records = ScannedRecords {
+                offset: start.get(),
+                count: count as u32,
+                record_bytes,
+                timestamp_ms: time.as_millis(),
+                key_hash: key.map(|key| murmur2(key).cast_unsigned()),
+            };
+            push_or_merge(&mut response.records, records);
+            records_left -= count;
+            response.next_offset = end.get();
+            response.last_leader_epoch = Some(batch.header.leader_epoch.get());
+        })?;
+        if is_truncated {
+            return Ok(());
+        }
+    }
+    response.next_offset = batches.next_offset.get();
+    response.last_leader_epoch = batches.last_epoch.map(LeaderEpoch::get);
+    response.is_at_end = batches.next_offset >= isolation_of(request).end(&batches.ends);
+    Ok(())
+}
+
+fn push_or_merge(all: &mut Vec<ScannedRecords>, next: ScannedRecords) {
+    if let Some(last) = all.last_mut()
+        && can_merge(last, &next)
+    {
+        last.count += next.count;
+    } else {
+        all.push(next);
+    }
+}
+
+/// Whether `next` directly follows `last`, with the same key and a similar timestamp and size.
+fn can_merge(last: &ScannedRecords, next: &ScannedRecords) -> bool {
+    last.offset + i64::from(last.count) == next.offset
+        && last.key_hash == next.key_hash
+        && last.timestamp_ms.abs_diff(next.timestamp_ms) < SAME_TIME_MS
+        && last.record_bytes.abs_diff(next.record_bytes) <= last.record_bytes / 4
+}

@@ -1,0 +1,129 @@
+//! Decodes records, and encodes JSON.
+
+use crate::Schemas;
+use crate::replica::Snapshot;
+use crate::rights::SubjectRights;
+use crate::workers::{on_worker, with_large_stack};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_core::ErrorCode;
+use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::Charge;
+use thalweg_schema::{Encoder, Missed, RecordReader, Rights};
+use tokio::sync::Semaphore;
+use tonic_prost::prost::Message;
+
+/// How long records wait for the registry if they name a schema that this broker lacks.
+const REGISTRY_WAIT: Duration = Duration::from_secs(5);
+/// A response ends with the record that reaches this many bytes.
+const PAGE_BYTES: usize = 2 << 20;
+
+impl Schemas {
+    /// Serves DecodeRecords.
+    pub fn decode_records<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::DecodeRecordsRequest,
+    ) -> CallFuture<'a, (v1::DecodeRecordsResponse, Charge)> {
+        Box::pin(async move {
+            let _admitted = self.admit(&request)?;
+            let response = self
+                .with_decoder(caller, move |reader, rights| decode_page(reader, rights, &request.records))
+                .await?;
+            Ok(self.charged(response))
+        })
+    }
+
+    /// Serves EncodeValues.
+    pub fn encode_values<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::EncodeValuesRequest,
+    ) -> CallFuture<'a, (v1::EncodeValuesResponse, Charge)> {
+        Box::pin(async move {
+            let _admitted = self.admit(&request)?;
+            let current = self.replica.current(caller).await?;
+            let codecs = Arc::clone(&self.codecs);
+            let access = caller.access.clone();
+            let encode =
+                move || Encoder::serve(&current.registry, &codecs, &request, &SubjectRights(&access));
+            let response = on_worker(&self.decoders, || with_large_stack(encode)).await??;
+            Ok(self.charged(response))
+        })
+    }
+
+    /// Runs `work` with the caller's permissions on a thread that may block. It may run twice.
+    ///
+    /// Errors: `COORDINATOR_NOT_AVAILABLE` if the records name a schema that this broker lacks, and the
+    /// registry does not answer.
+    pub fn with_decoder<'a, T: Send + 'static>(
+        &'a self,
+        caller: &'a Caller,
+        work: impl Fn(&mut RecordReader<'_>, &dyn Rights) -> T + Send + Sync + 'static,
+    ) -> CallFuture<'a, T> {
+        let access = caller.access.clone();
+        let work = move |reader: &mut RecordReader<'_>| work(reader, &SubjectRights(&access));
+        Box::pin(self.with_reader(caller, &self.decoders, work))
+    }
+
+    /// Runs `work` with this broker's copy of the registry. If it has missed a schema, runs it again with the
+    /// current state.
+    pub(crate) async fn with_reader<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        workers: &Arc<Semaphore>,
+        work: impl Fn(&mut RecordReader<'_>) -> T + Send + Sync + 'static,
+    ) -> Result<T, ApiError> {
+        let work = Arc::new(work);
+        let run = |snapshot: Arc<Snapshot>| {
+            let work = Arc::clone(&work);
+            let codecs = Arc::clone(&self.codecs);
+            let read = move || {
+                let mut reader = RecordReader::new(&snapshot.registry, &codecs);
+                (work(&mut reader), reader.missed())
+            };
+            on_worker(workers, || with_large_stack(read))
+        };
+        let recent = self.replica.recent(caller).await;
+        let (result, missed) = run(Arc::clone(&recent)).await?;
+        let wait = match missed {
+            Missed::Nothing => return Ok(result),
+            Missed::PerhapsSchema => REGISTRY_WAIT / 5,
+            Missed::Schema => REGISTRY_WAIT,
+        };
+        match self.replica.current(&caller.within(wait)).await {
+            Ok(current) if current.position == recent.position => Ok(result),
+            Ok(current) => run(current).await.map(|(result, _)| result),
+            Err(_) if missed == Missed::PerhapsSchema => Ok(result),
+            // The cluster cannot have a registry yet.
+            Err(error) if error.code == ErrorCode::IncompatibleFeatureLevel => Ok(result),
+            Err(error) => {
+                let message =
+                    format!("a record names a schema that this broker does not know: {}", error.message);
+                Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message))
+            }
+        }
+    }
+}
+
+/// Decodes as many records as fit into one response.
+fn decode_page(
+    reader: &mut RecordReader<'_>,
+    rights: &dyn Rights,
+    encoded: &[v1::Record],
+) -> v1::DecodeRecordsResponse {
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    for record in encoded {
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+        let parts = (record.key.as_deref(), record.value.as_deref());
+        let decoded = reader.decode(rights, parts, || record.stored_headers());
+        bytes += size_of_val(&decoded) + decoded.encoded_len();
+        records.push(decoded);
+    }
+    v1::DecodeRecordsResponse { records }
+}

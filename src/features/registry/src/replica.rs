@@ -1,0 +1,254 @@
+//! [`Replica`]: this broker's copy of the registry. It follows the coordinator of `__schemas`, and writes
+//! through it.
+
+use crate::workers::in_own_task;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::local::{InternalTopic, LocalBroker};
+use thalweg_coordination::{CallOutcome, Coordinators, Repeat, Subject, unexpected_reply};
+use thalweg_core::metadata::features::SCHEMAS_LEVEL;
+use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
+use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicPartition};
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::group_call::Call;
+use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
+use thalweg_schema::Registry;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// How long the copy serves schemas by id before it asks for changes.
+const FRESH_FOR: Duration = Duration::from_secs(1);
+/// How long a read by id waits for these changes.
+const REFRESH_WAIT: Duration = Duration::from_millis(200);
+/// How long the creation of the topic may take.
+const CREATE_WAIT: Duration = Duration::from_secs(20);
+
+/// A state of the registry, and its position at the coordinator. Without a position, the topic does not
+/// exist.
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    /// The state.
+    pub registry: Registry,
+    /// The position.
+    pub position: Option<SchemaLogPosition>,
+}
+
+/// The result of a write.
+#[derive(Debug)]
+pub enum Written {
+    /// The records are durable, and have given this state.
+    Yes(Arc<Snapshot>),
+    /// The registry has changed meanwhile, and nothing was written.
+    No,
+    /// The registry has changed meanwhile, perhaps by an earlier attempt of this write.
+    Perhaps,
+}
+
+#[derive(Default)]
+struct State {
+    snapshot: Arc<Snapshot>,
+    /// The pages so far of a read that is not complete. The next read goes on from there.
+    partial: Option<Snapshot>,
+    /// The number of the last read with a proof that has begun. In such a read, the coordinator confirms that
+    /// it still owns the log.
+    last_proof_begun: u64,
+    /// The number of the last read with a proof that has succeeded.
+    last_proof_done: u64,
+    /// When a read by id asks for changes again.
+    refresh_at: Option<Instant>,
+}
+
+/// The copy. It is empty until it is first used.
+pub struct Replica {
+    local: Arc<LocalBroker>,
+    coordinators: Arc<dyn Coordinators>,
+    state: Mutex<State>,
+    /// One call at a time reads changes. Those that wait share the next read.
+    reading: Semaphore,
+}
+
+impl Replica {
+    /// An empty copy.
+    pub fn new(local: Arc<LocalBroker>, coordinators: Arc<dyn Coordinators>) -> Replica {
+        Replica { local, coordinators, state: Mutex::default(), reading: Semaphore::new(1) }
+    }
+
+    /// A state that may lack the changes of the last second, or all since the coordinator has last answered.
+    pub async fn recent(self: &Arc<Self>, caller: &Caller) -> Arc<Snapshot> {
+        let now = Instant::now();
+        let is_due = self.state.lock().refresh_at.take_if(|at| *at <= now).is_some();
+        if is_due {
+            self.state.lock().refresh_at = Some(now + FRESH_FOR);
+            let replica = Arc::clone(self);
+            let caller = caller.clone();
+            let refresh = async move {
+                if let Ok(_reading) = replica.reading.try_acquire() {
+                    let _ = timeout(REFRESH_WAIT, replica.read(&caller, false)).await;
+                }
+                Ok(())
+            };
+            let _ = in_own_task(refresh).await;
+        }
+        Arc::clone(&self.state.lock().snapshot)
+    }
+
+    /// A state with all changes that were answered before this call.
+    pub async fn current(self: &Arc<Self>, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
+        let replica = Arc::clone(self);
+        let caller = caller.clone();
+        in_own_task(async move { replica.read_with_proof(&caller).await }).await
+    }
+
+    async fn read_with_proof(&self, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
+        let needed = self.state.lock().last_proof_begun + 1;
+        let late = |_| {
+            ApiError::new(
+                ErrorCode::CoordinatorNotAvailable,
+                "the registry's coordinator does not answer in time; retry",
+            )
+        };
+        let _reading = timeout_at(caller.until(), self.reading.acquire()).await.map_err(late)?;
+        if self.state.lock().last_proof_done < needed {
+            self.state.lock().last_proof_begun += 1;
+            self.read(caller, true).await?;
+            let mut state = self.state.lock();
+            state.last_proof_done = state.last_proof_begun;
+            state.refresh_at = Some(Instant::now() + FRESH_FOR);
+        }
+        Ok(Arc::clone(&self.state.lock().snapshot))
+    }
+
+    /// Reads the changes from the coordinator.
+    async fn read(&self, caller: &Caller, needs_proof: bool) -> Result<(), ApiError> {
+        let partial = self.state.lock().partial.clone();
+        let mut snapshot = partial.unwrap_or_else(|| Snapshot::clone(&self.state.lock().snapshot));
+        let Some(shard) = self.shard(snapshot.position.is_some()).await? else { return Ok(()) };
+        loop {
+            let call = SchemaLogCall { position: snapshot.position, records: Vec::new(), needs_proof };
+            let (page, _) = self.ask(caller, &shard, call).await?;
+            if snapshot.position.map(|own| own.generation) != page.position.map(|new| new.generation) {
+                snapshot = Snapshot::default();
+            }
+            page.records.iter().try_for_each(|record| snapshot.registry.apply(record))?;
+            snapshot.position = page.position;
+            self.state.lock().partial = page.has_more.then(|| snapshot.clone());
+            if !page.has_more {
+                self.publish(snapshot, true);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Replaces the copy, unless it is newer. Only a read can tell that another generation is newer.
+    fn publish(&self, snapshot: Snapshot, is_read: bool) {
+        let mut state = self.state.lock();
+        let is_newer = match state.snapshot.position.zip(snapshot.position) {
+            Some((own, new)) if own.generation == new.generation => own.sequence < new.sequence,
+            _ => is_read,
+        };
+        if is_newer {
+            state.snapshot = Arc::new(snapshot);
+        }
+    }
+
+    /// Writes records if the registry is still in the state `base`. Creates the topic if necessary.
+    pub async fn write(
+        &self,
+        caller: &Caller,
+        base: &Snapshot,
+        records: Vec<SchemaRecord>,
+    ) -> Result<Written, ApiError> {
+        let shard = match self.shard(base.position.is_some()).await? {
+            Some(shard) if base.position.is_some() => shard,
+            Some(_) => return Ok(Written::No),
+            None => return self.create(caller, false).await.map(|()| Written::No),
+        };
+        let mut registry = base.registry.clone();
+        records.iter().try_for_each(|record| registry.apply(record))?;
+        let call = SchemaLogCall { position: base.position, records, needs_proof: false };
+        let (reply, may_have_run) = self.ask(caller, &shard, call).await?;
+        if !reply.is_written {
+            return Ok(if may_have_run { Written::Perhaps } else { Written::No });
+        }
+        let written = Snapshot { registry, position: reply.position };
+        self.publish(written.clone(), false);
+        Ok(Written::Yes(Arc::new(written)))
+    }
+
+    /// Has the controllers create the topic. With `is_forced`, they do it also if they may have lost an
+    /// earlier one.
+    pub async fn create(&self, caller: &Caller, is_forced: bool) -> Result<(), ApiError> {
+        let until = caller.cap(Instant::now() + CREATE_WAIT);
+        let topic = InternalTopic::Schemas { is_forced };
+        let version = self.local.controller.create_internal_topic(topic, until - Instant::now()).await?;
+        self.local.wait_applied(version.get(), until).await
+    }
+
+    /// The id of the registry's topic, if this broker's metadata has it.
+    pub fn topic_id(&self) -> Option<TopicId> {
+        let image = self.local.engine.metadata.image();
+        image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal).map(|topic| topic.id)
+    }
+
+    /// Calls the coordinator. Also returns whether an earlier attempt may have been executed.
+    async fn ask(
+        &self,
+        caller: &Caller,
+        shard: &TopicPartition,
+        call: SchemaLogCall,
+    ) -> Result<(SchemaLogReply, bool), ApiError> {
+        let is_write = !call.records.is_empty();
+        let CallOutcome { result, may_have_run } =
+            self.coordinators.call(caller, Subject::Shard(shard), Call::SchemaLog(call), Repeat::Safe).await;
+        match result {
+            Ok((Reply::SchemaLog(reply), _)) => Ok((reply, may_have_run)),
+            Ok(_) => Err(unexpected_reply()),
+            Err(error) if is_write && may_have_run => Err(unknown_outcome(&error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The partition of the registry. `None` if there is certainly none. `was_seen`: this broker has read it
+    /// before.
+    async fn shard(&self, was_seen: bool) -> Result<Option<TopicPartition>, ApiError> {
+        let engine = &self.local.engine;
+        let find = || {
+            let image = engine.metadata.image();
+            let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal)?;
+            Some(TopicPartition::new(topic.name.clone(), PartitionId(0)))
+        };
+        // Another broker may have created it a moment ago.
+        let is_confirmed = find().is_some() || self.local.wait_for_current_metadata().await;
+        let found = find();
+        let image = engine.metadata.snapshot();
+        if (1..SCHEMAS_LEVEL).contains(&image.feature_level()) {
+            let message = format!(
+                "schemas need feature level {SCHEMAS_LEVEL}; raise it with: thalweg cluster features upgrade"
+            );
+            return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
+        }
+        let is_set_aside = || {
+            engine.replicas.logs().set_aside().iter().any(|log| log.partition.topic.as_str() == SCHEMAS_TOPIC)
+        };
+        let why = match found {
+            None if !is_confirmed => "the controllers do not tell whether the registry exists; retry",
+            None if was_seen || is_set_aside() => {
+                "the controllers have lost the registry's topic, and it is not restored yet; \
+                 see: thalweg cluster set-aside list"
+            }
+            found => return Ok(found),
+        };
+        Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, why))
+    }
+}
+
+/// The error for a change that may have happened.
+pub fn unknown_outcome(cause: &ApiError) -> ApiError {
+    ApiError::new(
+        ErrorCode::RequestTimedOut,
+        format!("the change may or may not have happened: {}", cause.message),
+    )
+}

@@ -1,0 +1,144 @@
+//! Checks the records of a write against the schemas of its topic, before anything is appended.
+
+use crate::Schemas;
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::{Access, Caller};
+use thalweg_cluster_logs::hooks::RecordValidator;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_core::batch::{BatchError, BatchIter, Header, check_crc};
+use thalweg_core::config::SchemaValidation;
+use thalweg_partition::errors;
+use thalweg_proto::ApiError;
+use thalweg_proto::v1::produce_request::Payload;
+use thalweg_schema::{Missed, Part, RecordReader, Refusal};
+use tokio::time::Instant;
+
+/// The time limit of the calls for one write.
+const CALL_TIME: Duration = Duration::from_secs(30);
+
+/// The validation settings of one topic.
+#[derive(Clone, Copy)]
+struct Rules<'a> {
+    topic: &'a str,
+    of_keys: SchemaValidation,
+    of_values: SchemaValidation,
+    max_inflated_bytes: usize,
+}
+
+impl RecordValidator for Schemas {
+    fn is_required(&self, topic: &str) -> bool {
+        self.rules(topic).is_some()
+    }
+
+    fn validate<'a>(
+        &'a self,
+        access: &'a Access,
+        topic: &'a str,
+        payload: &'a Payload,
+    ) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            match self.rules(topic) {
+                Some(rules) => self.apply(access, rules, payload).await,
+                None => Ok(()),
+            }
+        })
+    }
+}
+
+impl Schemas {
+    /// `None` if the topic does not exist, or validates nothing.
+    fn rules<'a>(&self, topic: &'a str) -> Option<Rules<'a>> {
+        let image = self.context.metadata.image();
+        let config = &image.topic(topic)?.config;
+        let of_keys = config.key_schema_validation;
+        let of_values = config.value_schema_validation;
+        if of_keys == SchemaValidation::Off && of_values == SchemaValidation::Off {
+            return None;
+        }
+        let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
+        Some(Rules { topic, of_keys, of_values, max_inflated_bytes })
+    }
+
+    /// Validates in the caller's task if that is quick, and otherwise on a worker.
+    async fn apply(&self, access: &Access, rules: Rules<'_>, payload: &Payload) -> Result<(), ApiError> {
+        // A refusal tells about the schema.
+        access.check(Operation::Write, Resource::topic(rules.topic))?;
+        let caller = Caller::of_broker(Instant::now() + CALL_TIME);
+        let recent = self.replica.recent(&caller).await;
+        let quick = {
+            let mut reader = RecordReader::quick(&recent.registry, &self.codecs);
+            let result = rules.check(&mut reader, payload);
+            if reader.missed() == Missed::Nothing { result } else { None }
+        };
+        if let Some(result) = quick {
+            return result;
+        }
+        let Rules { topic, of_keys, of_values, max_inflated_bytes } = rules;
+        let topic = topic.to_owned();
+        let payload = payload.clone();
+        let check = move |reader: &mut RecordReader<'_>| {
+            Rules { topic: &topic, of_keys, of_values, max_inflated_bytes }.check(reader, &payload)
+        };
+        let result = self.with_reader(&caller, &self.validators, check).await?;
+        result.expect("only a quick reader needs more time")
+    }
+}
+
+impl Rules<'_> {
+    /// `None` if the reader needs more time.
+    fn check(&self, reader: &mut RecordReader<'_>, payload: &Payload) -> Option<Result<(), ApiError>> {
+        let first = match payload {
+            Payload::Records(set) => set.records.iter().enumerate().find_map(|(index, record)| {
+                let key = record.key.as_deref();
+                let value = record.value.as_deref();
+                let refusal = self.check_record(reader, key, value, || record.stored_headers()).err()?;
+                Some((index, refusal))
+            }),
+            Payload::RecordBatch(batch) => match self.check_batch(reader, batch) {
+                Ok(first) => first,
+                Err(error) => return Some(Err(errors::of_batch(&error, "record_batch"))),
+            },
+        };
+        match first {
+            None => Some(Ok(())),
+            Some((index, Refusal::Invalid(why))) => Some(Err(ApiError::of_record(index, &why))),
+            Some((_, Refusal::NeedsTime)) => None,
+        }
+    }
+
+    /// The first record that is refused.
+    fn check_batch(
+        &self,
+        reader: &mut RecordReader<'_>,
+        bytes: &[u8],
+    ) -> Result<Option<(usize, Refusal)>, BatchError> {
+        // The append refuses all but exactly one batch.
+        let Some(batch) = BatchIter::new(bytes).next().transpose()? else { return Ok(None) };
+        let first = batch.walk_with_permit(&mut Vec::new(), self.max_inflated_bytes, |records| {
+            for (index, record) in records.enumerate() {
+                let record = record?;
+                if let Err(refusal) =
+                    self.check_record(reader, record.key, record.value, || record.headers.iter())
+                {
+                    return Ok(Some((index, refusal)));
+                }
+            }
+            Ok(None)
+        });
+        // A wrong checksum takes precedence, because the client may retry a batch that was damaged in
+        // transit.
+        if matches!(first, Ok(None)) { first } else { check_crc(bytes).and(first) }
+    }
+
+    fn check_record<'d, H: Iterator<Item = Header<'d>>>(
+        &self,
+        reader: &mut RecordReader<'_>,
+        key: Option<&'d [u8]>,
+        value: Option<&'d [u8]>,
+        headers: impl Fn() -> H,
+    ) -> Result<(), Refusal> {
+        reader.validate((self.topic, self.of_keys), (Part::Key, key), headers())?;
+        reader.validate((self.topic, self.of_values), (Part::Value, value), headers())
+    }
+}
