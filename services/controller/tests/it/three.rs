@@ -146,6 +146,8 @@ async fn every_controller_knows_the_leader_and_all_addresses() {
 async fn a_stopping_leader_hands_leadership_over() {
     let mut group = Group::start(&ALL).await;
     group.register(1, 0).await;
+    // The successor may need the vote of the third controller, so that one must have joined too.
+    same_images(&group).await;
     let leader = group.leader().await;
     let term = group.status(leader).term;
     group.stop(leader).await;
