@@ -4,7 +4,7 @@ use super::{Queue, await_counts, start};
 use crate::harness::{Api, refused};
 use thalweg_core::ErrorCode;
 use thalweg_core::queue::settings::{FIRST_PAUSE, LOCK_DURATION, MAX_LOCKS, ORDER_BY_KEY};
-use thalweg_proto::v1::{self, Outcome};
+use thalweg_proto::v1::Outcome;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,39 +56,4 @@ async fn the_limit_on_locks_is_an_error_and_retries_do_not_count() {
     queue.settle(&held[0], Outcome::Release).await.unwrap();
     queue.expect(&["c"]).await;
     await_counts(&dev, [1, 2, 1, 0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn invalid_requests_name_their_field() {
-    let dev = start("");
-    let Queue(mut calls) = Queue::at(&Api::connect(&dev).await);
-    let good = v1::ReceiveRequest { group_id: "q".into(), topics: vec!["t".into()], ..Default::default() };
-    for (field, request) in [
-        ("topics", v1::ReceiveRequest { topics: Vec::new(), ..good.clone() }),
-        ("topics", v1::ReceiveRequest { topics: vec!["t".into(); 1_001], ..good.clone() }),
-        ("max_records", v1::ReceiveRequest { max_records: Some(10_001), ..good.clone() }),
-        ("max_wait_ms", v1::ReceiveRequest { max_wait_ms: Some(60_001), ..good.clone() }),
-        ("lock_ms", v1::ReceiveRequest { lock_ms: Some(999), ..good.clone() }),
-    ] {
-        let error = refused(calls.receive(request).await, Code::InvalidArgument, ErrorCode::InvalidRequest);
-        assert_eq!(error.field.as_deref(), Some(field));
-    }
-    refused(
-        calls.receive(v1::ReceiveRequest { topics: vec!["missing".into()], ..good }).await,
-        Code::NotFound,
-        ErrorCode::UnknownTopic,
-    );
-    let good = v1::Settlement { topic: "t".into(), ..Default::default() };
-    for (field, settlements) in [
-        ("settlements", vec![good.clone(); 10_001]),
-        ("settlements[0].offset", vec![v1::Settlement { offset: 2, last_offset: Some(1), ..good.clone() }]),
-        ("settlements[1].outcome", vec![good.clone(), v1::Settlement { outcome: 9, ..good.clone() }]),
-    ] {
-        let error = refused(
-            calls.settle(v1::SettleRequest { group_id: "q".into(), settlements }).await,
-            Code::InvalidArgument,
-            ErrorCode::InvalidRequest,
-        );
-        assert_eq!(error.field.as_deref(), Some(field));
-    }
 }

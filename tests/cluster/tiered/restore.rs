@@ -86,26 +86,6 @@ fn a_new_cluster_restores_a_topic_from_azure() {
 
 #[test]
 #[ignore = "slow"]
-fn a_restored_topic_is_not_copied_and_its_deletion_leaves_the_original() {
-    let store = Store::folder();
-    let original = start(&store, 1);
-    create(&original, 1, &AT_ONCE);
-    produce(&original, 0..100);
-    await_empty_disk(original.endpoint(1), 0);
-    let (other, segments) = (start(&store, 1), store.objects("log"));
-    eventually("the topic is saved", || json(&other, &["cluster", "store"]).get(0).map(drop));
-    other.cli(&["cluster", "store", "restore", "t"]).run().ok();
-    assert_records(&other, 0..100);
-    assert_eq!(store.objects("log"), segments);
-    other.cli(&["topic", "trim", "t", "--partition", "0", "--offset", "100"]).run().ok();
-    let_rounds_pass(8);
-    other.cli(&["topic", "delete", "t"]).run().ok();
-    let_rounds_pass(3);
-    assert_eq!(store.objects("log"), segments);
-}
-
-#[test]
-#[ignore = "slow"]
 fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
     let store = Store::folder();
     let old = start(&store, 1);

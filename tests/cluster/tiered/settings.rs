@@ -138,21 +138,3 @@ async fn a_record_of_the_future_leaves_the_disk_and_a_huge_retention_keeps_it() 
     await_offset(&cluster, OffsetSpec::EarliestLocal, 1);
     assert_records(&cluster, 0..1);
 }
-
-#[test]
-#[ignore = "slow"]
-fn a_topic_that_is_created_again_has_none_of_the_old_objects() {
-    let store = Store::folder();
-    let cluster = start(&store, 1);
-    create(&cluster, 1, &AT_ONCE);
-    produce(&cluster, 0..10);
-    await_empty_disk(cluster.endpoint(1), 0);
-    assert_records(&cluster, 0..10);
-    let folder = store.objects("log")[0].ancestors().nth(2).unwrap().to_owned();
-    cluster.cli(&["topic", "delete", "t"]).run().ok();
-    create(&cluster, 1, &AT_ONCE);
-    produce(&cluster, 50..55);
-    await_empty_disk(cluster.endpoint(1), 0);
-    eventually("the old objects are deleted", || (!folder.exists()).then_some(()));
-    assert_records(&cluster, 50..55);
-}

@@ -13,7 +13,7 @@ use thalweg_partition::connections::Connections;
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::storage::SimStorage;
 use thalweg_partition::tier::{self, BrokerTier, TierContext};
-use thalweg_partition::{CommitMode, Engine, LogManager, LogManagerConfig, recovery, upkeep};
+use thalweg_partition::{CommitMode, Engine, LogManager, LogManagerConfig, recovery, repair, upkeep};
 use thalweg_runtime::{Dialer, Shutdown, Supervisor, blocking};
 use thalweg_tier::ObjectStore;
 use tokio::sync::{Notify, watch};
@@ -50,7 +50,9 @@ impl MemoryBroker {
             engine.shutdown.clone(),
         );
         broker.supervisor.spawn_critical("housekeeping", housekeeping);
-        broker.supervisor.spawn_critical("uploads", tier::run(Arc::clone(&broker.local.tier)));
+        // A restored partition leads only after the repair has moved its log to the end of the tier.
+        broker.supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(engine)));
+        broker.supervisor.spawn_critical("tier", tier::run(Arc::clone(&broker.local.tier)));
         broker
     }
 
