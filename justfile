@@ -37,9 +37,9 @@ console-demo *ARGS:
 test *ARGS:
     cargo test --workspace --no-fail-fast {{ARGS}}
 
-# Build and run only one crate's unit tests, also the slow ones: `just unit thalweg-core queue`
+# Build and run only one crate's tests, also the slow ones: `just unit thalweg-core queue`
 unit crate *FILTER:
-    cargo test --lib -p thalweg-features -p {{crate}} -- --include-ignored {{FILTER}}
+    cargo test --tests -p thalweg-unit-build -p {{crate}} -- --include-ignored {{FILTER}}
 
 # Run all that CI runs, or some steps: `just gate clippy slow-tests`, `just gate --list`
 gate *STEPS:

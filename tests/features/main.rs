@@ -1,7 +1,0 @@
-//! An empty program that lets `just unit` reuse the build of the workspace.
-//!
-//! Cargo takes the features of libraries from the selected packages, so `cargo test -p CRATE` compiles many
-//! libraries again with fewer features. This package depends on the whole program and has no library. So
-//! `cargo test --lib -p thalweg-features -p CRATE` has the program's features, and builds only CRATE's tests.
-
-fn main() {}
