@@ -69,7 +69,9 @@ fn one_run() {
             .expect("mixed, blackouts, volumes, coordinators, files, restores or replaced");
     }
     plan.planted = env::var("THALWEG_SIM_PLANTED").ok();
-    plan.safeguards_disabled = plan.planted.is_some();
+    if let Some(name) = &plan.planted {
+        plan.safeguards_disabled = planted::stored_plan(planted::bug_named(name)).safeguards_disabled;
+    }
     let show = env::var("THALWEG_SIM_SHOW").map_or(LevelFilter::OFF, |text| text.parse().expect("a level"));
     let begun = determinism::real_now();
     let outcome = run::run(&plan, show);

@@ -84,9 +84,8 @@ fn stored_seed(bug: Bug) -> Plan {
         Bug::UnfencedOwner | Bug::LostMarkerStays => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => without_safeguards(3),
-        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::TopicKnownByName => {
-            without_safeguards(2)
-        }
+        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex => without_safeguards(2),
+        Bug::TopicKnownByName => with_safeguards(2),
         _ => without_safeguards(1),
     }
 }
