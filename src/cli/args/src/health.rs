@@ -13,6 +13,7 @@ use thalweg_runtime::config::HostPort;
 Exit code 0: the server is ready. Exit code 1: it is not ready or cannot be reached.")]
 pub struct HealthArgs {
     /// Address of the controller, broker or coordinator. 0.0.0.0 and [::] mean this machine
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the help text has an IPv6 address in brackets")]
     #[arg(env = "THALWEG_LISTEN", value_name = "HOST:PORT", default_value = "127.0.0.1:9292")]
     pub endpoint: HostPort,
     /// Name of one gRPC service to check [default: the whole server]

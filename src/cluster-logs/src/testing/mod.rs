@@ -1,6 +1,6 @@
 //! Logs in memory, for the tests of features. They need no ports, threads or files.
 //!
-//! - [`MemoryLogs`] is for features that only use [`Logs`](crate::Logs).
+//! - [`MemoryLogs`] is for features that only use [`Logs`].
 //! - [`MemoryBroker`] is for features that need a [`LocalBroker`](crate::LocalBroker).
 //! - [`contract`] checks that both behave as `Logs` promises.
 //!
