@@ -28,6 +28,8 @@ fn every_benchmark_prints_json() {
     let produced = bench(&[&produce[..], &["--acks", "1", "--compression", "lz4"]].concat());
     check(&produced, 5000, &[&throughput[..], &latency].concat());
     assert_eq!(produced["bytes"], 500_000);
+    // With acks=1, the last records may not be readable yet.
+    dev.cli(&["consume", "b", "--from-beginning", "--max-records", "5000"]).run().ok();
     let fetched = bench(&["fetch", "--topic", "b", "--records", "5000"]);
     check(&fetched, 5000, &throughput);
     let timed = bench(&["latency", "--records", "50", "--rate", "500"]);

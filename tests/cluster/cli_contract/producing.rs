@@ -1,6 +1,6 @@
 //! `thalweg produce`: files, standard input, partitions, headers, acks.
 
-use crate::harness::{Dev, consumed, dump_format};
+use crate::harness::{Dev, consumed, dump_format, eventually};
 
 fn values(dev: &Dev, topic: &str) -> Vec<Vec<u8>> {
     let args = ["consume", topic, "--from-beginning", "--until-end", "-f", dump_format()];
@@ -65,7 +65,8 @@ fn every_acks_setting_writes_and_acks_0_returns_no_offset() {
         assert!(output.text().starts_with("{\"partition\":0,\"offset\":"), "acks={acks}: {}", output.text());
     }
     dev.cli(&["produce", "t", "--acks", "0"]).input("x\n").run().ok();
-    assert_eq!(values(&dev, "t").len(), 3);
+    // The command does not wait for the fsync, and only then is the record readable.
+    eventually("all three records are readable", || (values(&dev, "t").len() == 3).then_some(()));
 }
 
 #[test]
