@@ -586,7 +586,8 @@ async fn errors_of_many_partitions_arrive_together() {
     let out_of_range = |data: &v1::PartitionData| {
         data.error.as_ref().is_some_and(|error| error.code() == v1::ErrorCode::OffsetOutOfRange)
     };
-    assert_eq!(answer.partitions.iter().filter(|data| out_of_range(data)).count(), 100);
+    assert_eq!(answer.partitions.iter().find(|data| !out_of_range(data)), None);
+    assert_eq!(answer.partitions.len(), 100);
 }
 
 #[tokio::test]

@@ -2,13 +2,14 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use thalweg_cluster_logs::ClusterLogs;
-use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::hooks::WriteHooks;
+use thalweg_cluster_logs::caller::{Access, Caller};
+use thalweg_cluster_logs::hooks::{RecordValidator, WriteHooks};
 use thalweg_cluster_logs::testing::{
     MemoryBroker, START_TIME, client, client_denied, no_hooks, read_values, records,
 };
+use thalweg_cluster_logs::{CallFuture, ClusterLogs};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS};
@@ -265,4 +266,32 @@ async fn invalid_lists_and_cancellations_are_refused() {
     for request in [cancel_request(&[]), cancel_request(&["a"; 1_001]), ambiguous] {
         assert_eq!(fixture.cancel(request).await.unwrap_err().field.as_deref(), Some("ids"));
     }
+}
+
+/// Accepts all records, and counts its calls.
+#[derive(Default)]
+struct CountingValidator(AtomicUsize);
+
+impl RecordValidator for CountingValidator {
+    fn is_required(&self, _: &str) -> bool {
+        true
+    }
+
+    fn validate<'a>(&'a self, _: &'a Access, _: &'a str, _: &'a Payload) -> CallFuture<'a, ()> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async { Ok(()) })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_write_is_validated_once() {
+    let mut fixture = Fixture::start(&[]).await;
+    let validator = Arc::new(CountingValidator::default());
+    let hooks = WriteHooks { validator: validator.clone(), delays: fixture.delays.clone(), ..no_hooks() };
+    fixture.logs = fixture.broker.logs(hooks);
+
+    fixture.write(due_at(10, &["a"])).await.unwrap();
+    pass_seconds(20).await;
+    assert_eq!(fixture.delivered().await, ["a"]);
+    assert_eq!(validator.0.load(Ordering::Relaxed), 1);
 }
