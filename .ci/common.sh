@@ -15,6 +15,9 @@ export NEXTEST_TEST_THREADS=$RUST_TEST_THREADS
 # The suites start Python hundreds of times. It must be able to keep compiled modules, whatever the machine's settings are.
 export PYTHONDONTWRITEBYTECODE='' PYTHONPYCACHEPREFIX=$PWD/target/pycache
 
+# Maven ends before the JVM's optimising compiler pays off.
+export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
+
 # Runs tests with nextest, and records those that fail.
 nextest() {
     local program
