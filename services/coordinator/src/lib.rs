@@ -34,6 +34,7 @@ mod serving;
 pub mod shard;
 mod start;
 pub mod transactions;
+mod usage;
 
 pub use config::{CoordinatorConfig, CoordinatorIntervals, CoordinatorLimits};
 pub use config_error::ConfigError;

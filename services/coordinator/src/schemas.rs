@@ -5,6 +5,7 @@ use crate::mailboxes::Mailboxes;
 use crate::node::Node;
 use crate::serving::{CallResult, Encoded, HostedShard, ShardMachine, ShardRequest};
 use crate::shard::{CallId, ClusterTopics, Now, WriteId};
+use crate::usage::ScarceLimit;
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -187,6 +188,11 @@ impl HostedShard for SchemaLog {
 
     fn mailboxes(node: &Node) -> &Mailboxes<SchemaLogCall> {
         &node.schemas
+    }
+
+    /// `DescribeRegistry` tells who uses the registry.
+    fn scarce_limits(&self) -> Vec<ScarceLimit> {
+        Vec::new()
     }
 
     fn pass_on(&mut self, _: &Arc<Node>) {}

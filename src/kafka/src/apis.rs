@@ -37,6 +37,9 @@ pub enum Kind {
     Produce,
     /// A read. Uses the quota of received bytes.
     Fetch,
+    /// A read that also settles records. It begins at once, and only its records wait for the quota of
+    /// received bytes.
+    ShareFetch,
     /// A call of a group's member, which could lose its partitions if it had to wait. Uses no quota.
     Member,
     /// Any other call. Uses the quota of calls.
@@ -201,7 +204,7 @@ apis! {
 
     ShareGroupHeartbeatRequest, Member, 1..=1, MIB, ENTRIES, share::heartbeat;
     ShareGroupDescribeRequest, Call, 1..=1, MIB, ENTRIES, share::describe;
-    ShareFetchRequest, Fetch, 1..=2, MIB, ENTRIES, share::fetch;
+    ShareFetchRequest, ShareFetch, 1..=2, MIB, ENTRIES, share::fetch;
     ShareAcknowledgeRequest, Member, 1..=2, MIB, ENTRIES, share::acknowledge;
     DescribeShareGroupOffsetsRequest, Call, 0..=1, MIB, ENTRIES, share::describe_offsets;
     AlterShareGroupOffsetsRequest, Call, 0..=0, MIB, ENTRIES, share::alter_offsets;

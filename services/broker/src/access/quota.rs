@@ -3,6 +3,7 @@
 use super::authenticate::AccessControl;
 use super::connections::Connections;
 use super::methods::Method;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
@@ -21,6 +22,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// Polls and heartbeats wait no longer than this, and are never refused: the member would lose its
 /// partitions.
 const LONGEST_MEMBER_WAIT: Duration = Duration::from_secs(3);
+/// How often a waiting call checks whether its quota was raised.
+const QUOTA_CHECK: Duration = Duration::from_secs(1);
 /// From this number of callers on, those without open calls are forgotten.
 const MANY_CALLERS: usize = 1_000;
 
@@ -159,8 +162,18 @@ impl Throttle {
         self.charge(what, 0).is_some_and(|until| until > Instant::now() + LONGEST_WAIT)
     }
 
-    /// Counts a call, and waits until it may begin. A single write or read also waits until the bytes of
-    /// earlier ones are paid for. Heartbeats and other small calls never wait for that.
+    /// Waits until the quota covers the caller's use so far. Later calls do not extend the wait, and a higher
+    /// quota shortens it.
+    pub async fn wait_until_paid(&self, what: Use) {
+        let mut until = self.charge(what, 0);
+        while let Some(at) = until.filter(|at| *at > Instant::now()) {
+            tokio::time::sleep_until(at.min(Instant::now() + QUOTA_CHECK)).await;
+            until = until.min(self.charge(what, 0));
+        }
+    }
+
+    /// Counts a call, and waits until it may begin. A call with records or schemas also waits until the bytes
+    /// of earlier ones are paid for. Heartbeats and other small calls never wait for that.
     ///
     /// Errors: `THROTTLED` if it would have to wait for too long, or comes on one connection too many.
     pub async fn begin_call(
@@ -174,14 +187,19 @@ impl Throttle {
         {
             return Err(error);
         }
-        let bytes = match method {
-            Method::Write => Some(Use::BytesIn),
-            Method::Read | Method::Poll => Some(Use::BytesOut),
-            Method::Small | Method::Heartbeat | Method::Upload | Method::Download => None,
-        };
+        if !method.waits_without_limit() {
+            return self.wait_or_refuse(method, method.byte_quotas()).await;
+        }
+        self.wait_or_refuse(method, &[]).await?;
+        join_all(method.byte_quotas().iter().map(|what| self.wait_until_paid(*what))).await;
+        Ok(())
+    }
+
+    /// Counts a call, and waits for a short time for the quota of calls and for `byte_quotas`.
+    async fn wait_or_refuse(&self, method: Method, byte_quotas: &[Use]) -> Result<(), ApiError> {
         let now = Instant::now();
         let mut latest = None;
-        for what in [Some(Use::Calls), bytes].into_iter().flatten() {
+        for &what in [Use::Calls].iter().chain(byte_quotas) {
             let Some(limit) = self.limit(what) else { continue };
             let Some(until) = self.charge(what, 0) else { continue };
             if until - now > LONGEST_WAIT && !method.keeps_a_session() {

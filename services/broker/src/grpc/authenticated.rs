@@ -1,6 +1,7 @@
 //! [`Authenticated`]: authenticates a call before its body is read, applies the caller's quota, and ends
 //! streams whose caller has lost its rights.
 
+use super::methods::method_of;
 use super::paced_body::PacedBody;
 use crate::access::{AccessControl, ClientAccess, Method, Shown, Use};
 use bytes::Bytes;
@@ -82,6 +83,12 @@ where
                 Body::new(body.waiting(method == Method::Upload))
             });
             let answer = inner.call(request).await?;
+            if method == Method::Exchange
+                && let Some(throttle) = &throttle
+            {
+                // Otherwise the bytes of an EncodeValues would cause the refusal of the write that follows.
+                throttle.wait_until_paid(Use::BytesIn).await;
+            }
             Ok(answer.map(|body| {
                 let body = PacedBody::new(body, throttle, Use::BytesOut).waiting(method == Method::Download);
                 if !method.is_stream() {
@@ -107,19 +114,6 @@ fn shown<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Shown<'a> {
                 "this cluster needs a credential: send the header \"authorization: Bearer TOKEN\"",
             ),
         },
-    }
-}
-
-/// The method of a request to this path, such as `/thalweg.v1.GroupService/Poll`.
-fn method_of(path: &str) -> Method {
-    match path.rsplit('/').next() {
-        Some("Produce") => Method::Write,
-        Some("Fetch" | "Search" | "Receive" | "ListDelayedRecords") => Method::Read,
-        Some("Poll") => Method::Poll,
-        Some("Heartbeat" | "Settle") => Method::Heartbeat,
-        Some("ProduceStream") => Method::Upload,
-        Some("FetchStream" | "Tail" | "Subscribe" | "Work" | "WatchMetadata") => Method::Download,
-        _ => Method::Small,
     }
 }
 
@@ -156,25 +150,5 @@ impl HttpBody for RevocableBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.as_ref().map_or(SizeHint::with_exact(0), HttpBody::size_hint)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tonic_prost::prost::Message;
-
-    #[test]
-    fn every_stream_of_the_public_api_ends_when_its_rights_end() {
-        let all = prost_types::FileDescriptorSet::decode(thalweg_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let public = all.file.iter().filter(|file| file.package() == "thalweg.v1");
-        let methods = public.flat_map(|file| &file.service).flat_map(|service| &service.method);
-        let mut streams = 0;
-        for method in methods {
-            let found = method_of(&format!("/service/{}", method.name()));
-            assert_eq!(found.is_stream(), method.server_streaming(), "{}", method.name());
-            streams += usize::from(found.is_stream());
-        }
-        assert_eq!(streams, 6);
     }
 }

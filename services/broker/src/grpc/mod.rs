@@ -9,6 +9,7 @@ mod half_received;
 mod ignored;
 mod messages;
 mod method_override;
+mod methods;
 mod paced_body;
 mod ports;
 mod produce_stream;

@@ -4,10 +4,10 @@
 use crate::access::{Throttle, Use};
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use tokio::time::{Sleep, sleep_until};
 use tonic::Status;
 use tonic::body::Body;
 
@@ -23,7 +23,7 @@ pub struct PacedBody {
     /// Whether to wait between messages. Within a message there is no wait: half a message takes memory that
     /// all callers share.
     waits: bool,
-    pause: Option<Pin<Box<Sleep>>>,
+    pause: Option<BoxFuture<'static, ()>>,
     message: Message,
     /// What was received after the end of a message, and is passed on after the pause.
     held: Bytes,
@@ -90,15 +90,16 @@ impl PacedBody {
         if !self.waits {
             return data;
         }
-        let Some(until) = until else {
+        if until.is_none() {
             self.message.skip(&data);
             return data;
-        };
+        }
         let end = if self.message.is_at_start() { Some(0) } else { self.message.take(&data) };
         if let Some(end) = end {
             self.held = data.split_off(end);
             self.message.skip(&self.held);
-            self.pause = Some(Box::pin(sleep_until(until)));
+            let (throttle, what) = (throttle.clone(), self.what);
+            self.pause = Some(Box::pin(async move { throttle.wait_until_paid(what).await }));
         }
         data
     }

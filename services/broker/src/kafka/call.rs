@@ -23,13 +23,14 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 use tokio::time::Instant;
 
-/// How often a request that waits for its quota looks whether that was raised.
-const QUOTA_CHECK: Duration = Duration::from_secs(1);
+/// How long a share consumer pauses while it is over its quota. Its next acknowledgements wait that long.
+const SHARE_FETCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// One request. It holds the memory charges of its operations until it is dropped.
 pub struct Call {
     operations: Arc<Operations>,
     caller: Caller,
+    kind: Kind,
     /// The quota that the request uses.
     quota: Option<(Throttle, Use)>,
     fetcher: Arc<Fetcher>,
@@ -41,21 +42,20 @@ impl Call {
     pub fn new(operations: Arc<Operations>, caller: Caller, kind: Kind, fetcher: Arc<Fetcher>) -> Call {
         let used = match kind {
             Kind::Produce => Some(Use::BytesIn),
-            Kind::Fetch => Some(Use::BytesOut),
+            Kind::Fetch | Kind::ShareFetch => Some(Use::BytesOut),
             Kind::Call => Some(Use::Calls),
             Kind::Greeting | Kind::Member => None,
         };
         let quota = used.and_then(|used| Some((caller.access.throttle()?, used)));
-        Call { operations, caller, quota, fetcher, charges: Mutex::default() }
+        Call { operations, caller, kind, quota, fetcher, charges: Mutex::default() }
     }
 
     /// Waits until the caller's earlier requests are within its quota, and counts this one, which has `len` bytes.
     pub async fn wait_for_quota(&self, len: usize) {
-        // Later requests on other connections must not extend the wait.
-        let mut until = self.charge_quota(0);
-        while let Some(at) = until.filter(|at| *at > Instant::now()) {
-            tokio::time::sleep_until(at.min(Instant::now() + QUOTA_CHECK)).await;
-            until = until.min(self.charge_quota(0));
+        if self.kind != Kind::ShareFetch
+            && let Some((throttle, used)) = &self.quota
+        {
+            throttle.wait_until_paid(*used).await;
         }
         match self.quota {
             Some((_, Use::BytesIn)) => self.charge_quota(len),
@@ -143,7 +143,7 @@ impl thalweg_kafka::Operations for Call {
             request.max_bytes = request.max_bytes.min(self.bytes_per_second());
             let (results, charge) =
                 self.operations.fetch_stored(&self.caller, request, &self.fetcher).await?;
-            self.charge_quota(charge.bytes());
+            self.caller.access.charge_read_quota(charge.bytes());
             self.keep(charge);
             Some(results)
         })
@@ -193,13 +193,16 @@ impl thalweg_kafka::Operations for Call {
     fn share_fetch<'a>(
         &'a self,
         group: &'a str,
-        mut wanted: internal::LockRecords,
+        wanted: internal::LockRecords,
     ) -> Outcome<'a, (u32, Vec<(internal::LockedRecords, Bytes)>)> {
         Box::pin(async move {
-            wanted.max_bytes = wanted.max_bytes.min(self.bytes_per_second().try_into().unwrap_or(u32::MAX));
+            if self.caller.access.is_over_read_quota() {
+                tokio::time::sleep(SHARE_FETCH_PAUSE).await;
+                return Ok((0, Vec::new()));
+            }
             let mut delivered = self.operations.share_fetch(&self.caller, group, wanted).await?;
             let locked = (delivered.lock_duration_ms, delivered.take_batches());
-            self.charge_quota(delivered.charge.bytes());
+            self.caller.access.charge_read_quota(delivered.charge.bytes());
             self.keep(delivered.charge);
             Ok(locked)
         })
@@ -321,6 +324,8 @@ impl thalweg_kafka::Operations for Call {
 
     fn throttle_time_ms(&self) -> i32 {
         let wait = self.charge_quota(0).map_or(Duration::ZERO, |until| until - Instant::now());
+        // A client sends nothing on its connection during this time, not even acknowledgements.
+        let wait = if self.kind == Kind::ShareFetch { wait.min(SHARE_FETCH_PAUSE) } else { wait };
         wait.as_millis().try_into().unwrap_or(i32::MAX)
     }
 

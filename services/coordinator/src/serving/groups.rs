@@ -6,6 +6,7 @@ use crate::mailboxes::Mailboxes;
 use crate::node::Node;
 use crate::queues::orders::carry_out;
 use crate::shard::{CallId, ClusterTopics, Now, Output, Shard, ShardCall, WriteId, record_bytes};
+use crate::usage::ScarceLimit;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
@@ -132,6 +133,10 @@ impl HostedShard for Groups {
 
     fn mailboxes(node: &Node) -> &Mailboxes<ShardCall> {
         &node.groups
+    }
+
+    fn scarce_limits(&self) -> Vec<ScarceLimit> {
+        self.shard.scarce_limits()
     }
 
     fn pass_on(&mut self, node: &Arc<Node>) {

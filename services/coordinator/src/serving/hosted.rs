@@ -3,6 +3,7 @@
 use super::machine::ShardMachine;
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
+use crate::usage::ScarceLimit;
 use std::sync::Arc;
 use thalweg_core::{LeaseEpoch, PartitionId};
 
@@ -14,4 +15,6 @@ pub trait HostedShard: ShardMachine {
     fn mailboxes(node: &Node) -> &Mailboxes<Self::Call>;
     /// Passes on what is neither a record nor a reply. Called after each step.
     fn pass_on(&mut self, node: &Arc<Node>);
+    /// The limits that are nearly used up. Takes constant time if there are none.
+    fn scarce_limits(&self) -> Vec<ScarceLimit>;
 }

@@ -10,6 +10,7 @@ use super::writer::{WriteError, WriteTimeouts, Writer};
 use crate::mailboxes::{Call, Message};
 use crate::node::Node;
 use crate::shard::{CallId, ClusterTopics, WriteId};
+use crate::usage::ScarceLimit;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,8 @@ const MAX_MESSAGES_AT_ONCE: usize = 256;
 /// If a timer fires later than this, the whole process stood still. Members could not be heard then, so they
 /// get that time back.
 const STANDSTILL: Duration = Duration::from_millis(500);
+/// The time between two warnings about the limits of a shard.
+const LIMIT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum size of a batch if the topic's setting is not known.
 const DEFAULT_BATCH_BYTES: usize = 1 << 20;
 
@@ -53,7 +56,7 @@ pub async fn serve<M: HostedShard>(node: Arc<Node>, shard: LeasedShard<M::Call>)
     let writer = Writer::new(streams, shard.at.clone(), shard.lease, times, M::COMPRESSES);
     let topics = node.topics.subscribe();
     let (pending, born) = (PendingCalls::default(), Instant::now());
-    let mut task = Task::<M> { node, shard, writer, topics, pending, born };
+    let mut task = Task::<M> { node, shard, writer, topics, pending, born, warned_at: None };
     let ended = match task.take_over().await {
         Ok((machine, early)) => task.run(machine, early).await,
         Err(ended) => ended,
@@ -78,6 +81,8 @@ struct Task<M: HostedShard> {
     topics: watch::Receiver<Arc<ClusterTopics>>,
     pending: PendingCalls,
     born: Instant,
+    /// The time of the last warning about limits.
+    warned_at: Option<Instant>,
 }
 
 /// A loaded shard.
@@ -305,6 +310,19 @@ impl<M: HostedShard> Task<M> {
             self.writer.submit(records, self.batch_bytes(), self.node.clock.now());
         }
         self.answer(ready);
+        self.warn_of_limits(machine);
+    }
+
+    /// Logs the largest users of each limit that is nearly used up.
+    fn warn_of_limits(&mut self, machine: &M) {
+        if self.warned_at.is_some_and(|at| at.elapsed() < LIMIT_WARNING_INTERVAL) {
+            return;
+        }
+        for ScarceLimit { name, used, max, largest_users } in machine.scarce_limits() {
+            let shard = &self.shard.at;
+            tracing::warn!(%shard, limit = name, used, max, largest_users, "a shared limit is nearly used up");
+            self.warned_at = Some(Instant::now());
+        }
     }
 
     fn answer(&mut self, replies: &mut Vec<CallResult>) {

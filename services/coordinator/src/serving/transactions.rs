@@ -4,6 +4,7 @@ use super::hosted::HostedShard;
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
 use crate::transactions::{TransactionCall, TransactionShard};
+use crate::usage::ScarceLimit;
 use std::sync::Arc;
 use thalweg_core::{LeaseEpoch, PartitionId};
 
@@ -16,6 +17,10 @@ impl HostedShard for TransactionShard {
 
     fn mailboxes(node: &Node) -> &Mailboxes<TransactionCall> {
         &node.transactions
+    }
+
+    fn scarce_limits(&self) -> Vec<ScarceLimit> {
+        self.scarce_transaction_limits()
     }
 
     fn pass_on(&mut self, node: &Arc<Node>) {

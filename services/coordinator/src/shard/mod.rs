@@ -39,6 +39,7 @@ mod tick;
 mod timers;
 mod topics;
 mod transactions;
+mod usage;
 mod wire;
 
 pub use call::{

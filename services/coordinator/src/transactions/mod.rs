@@ -30,6 +30,7 @@ mod outcomes;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod usage;
 
 pub use call::{IdCall, Marked, TransactionCall, parse, parse_open};
 pub use config::{ID_EXPIRATION, MAX_TIMEOUT, TransactionConfig};

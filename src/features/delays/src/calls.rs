@@ -123,6 +123,7 @@ pub async fn list(
         route::call(&delays.local, route::to_shard(shard, until), request, here, there)
     };
     let answers = try_join_all(numbers.iter().map(ask)).await?;
+    let read_bytes: usize = answers.iter().map(|answer| answer.encoded_len()).sum();
     let mut all = Vec::new();
     // The page must end before the first position at which a shard has more records.
     let mut next_page: Option<Position> = None;
@@ -158,7 +159,10 @@ pub async fn list(
         check_exists(delays, &wanted.topic).await?;
     }
     let next_page_token = next_page.map(Position::to_token).unwrap_or_default();
-    Ok((v1::ListDelayedRecordsResponse { records, next_page_token }, delays.answers.charge(bytes)))
+    let response = v1::ListDelayedRecordsResponse { records, next_page_token };
+    // Each shard has read up to a whole page. The response itself counts against the quota when it is sent.
+    caller.access.charge_read_quota(read_bytes.saturating_sub(response.encoded_len()));
+    Ok((response, delays.answers.charge(bytes)))
 }
 
 /// Serves CancelDelayedRecords.

@@ -121,9 +121,13 @@ pub async fn deliver(
     queues: &Arc<Queues>,
     caller: &Caller,
     group: &GroupId,
-    wanted: LockRecords,
+    mut wanted: LockRecords,
     format: Format,
 ) -> Result<Delivered, ApiError> {
+    // One delivery uses no more than a second of the caller's quota, unless a single record is larger.
+    if let Some(quota) = caller.access.read_quota() {
+        wanted.max_bytes = wanted.max_bytes.min(quota.try_into().unwrap_or(u32::MAX));
+    }
     let context = &queues.context;
     let started = Instant::now();
     let mut wait = Duration::from_millis(wanted.max_wait_ms.into());

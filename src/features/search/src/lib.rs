@@ -11,13 +11,14 @@ mod batches;
 mod leaders;
 mod options;
 mod range;
+mod turns;
 
 pub use batches::Matches;
 
 use options::Options;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::caller::{Caller, Source};
+use thalweg_cluster_logs::caller::{Access, Caller, Source};
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker, Logs};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::BatchError;
@@ -26,6 +27,7 @@ use thalweg_runtime::byte_budget::Charge;
 use thalweg_schema::{RecordReader, Rights};
 use tokio::sync::Semaphore;
 use tonic_prost::prost::Message;
+use turns::Turns;
 
 /// The maximum number of searches that run on a broker at the same time. The others wait.
 const MAX_CONCURRENT_SEARCHES: usize = 2;
@@ -60,13 +62,15 @@ pub struct Searches {
     logs: Arc<dyn Logs>,
     schemas: Arc<dyn SchemaDecoder>,
     permits: Arc<Semaphore>,
+    turns: Arc<Turns>,
 }
 
 impl Searches {
     /// Creates the searches of a broker. `local` finds and calls the leaders, and `logs` reads the records.
     pub fn new(local: Arc<LocalBroker>, logs: Arc<dyn Logs>, schemas: Arc<dyn SchemaDecoder>) -> Searches {
         let context = logs.context().clone();
-        Searches { context, local, logs, schemas, permits: Arc::new(Semaphore::new(MAX_CONCURRENT_SEARCHES)) }
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_SEARCHES));
+        Searches { context, local, logs, schemas, permits, turns: Arc::default() }
     }
 
     /// Serves Search. Keep the charge as long as the response.
@@ -79,18 +83,36 @@ impl Searches {
             let ranges = std::mem::take(&mut request.ranges);
             options::check_ranges(&ranges)?;
             request.decode &= self.schemas.has_registry();
+            let _turn = match caller.access.principal() {
+                Some(principal) => Some(self.turns.wait(principal).await?),
+                None => None,
+            };
             let options = Arc::new(Options::of(&self.context, caller, request)?);
+            // If the caller cancels the search, the searched bytes are unknown, so the whole budget counts.
+            let mut cost = QuotaCost { access: &caller.access, bytes: options.budget.searched_bytes };
             let response = match caller.source {
                 Source::Client => self.at_leaders(&options, ranges).await,
                 Source::Server { .. } => range::search_all(self, &options, ranges, options.budget).await?,
             };
             // The matches count against the quota when they are sent.
             let response_bytes = response.encoded_len();
-            let unsent_bytes = (response.searched_bytes as usize).saturating_sub(response_bytes);
-            caller.access.charge_read_quota(unsent_bytes);
+            cost.bytes = (response.searched_bytes as usize).saturating_sub(response_bytes);
+            drop(cost);
             // The caller may have lost the permission meanwhile.
             caller.access.check(Operation::Read, Resource::topic(&options.request.topic))?;
             Ok((response, self.context.answers.charge(response_bytes)))
         })
+    }
+}
+
+/// Bytes that count against the caller's read quota when this is dropped.
+struct QuotaCost<'a> {
+    access: &'a Access,
+    bytes: usize,
+}
+
+impl Drop for QuotaCost<'_> {
+    fn drop(&mut self) {
+        self.access.charge_read_quota(self.bytes);
     }
 }

@@ -4,6 +4,7 @@ mod admin;
 mod fetch;
 mod heartbeat;
 mod sessions;
+mod usage;
 
 pub(crate) use admin::{alter_offsets, alter_settings, delete_offsets, describe, describe_offsets, settings};
 pub(crate) use fetch::{acknowledge, fetch};

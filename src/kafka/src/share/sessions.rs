@@ -1,6 +1,7 @@
 //! Share sessions: the partitions that a member fetches from this broker. A session owns the locks that it has got, and
 //! ends with the connection that has opened it.
 
+use super::usage::Usage;
 use crate::codes;
 use crate::session::{Call, Settings};
 use parking_lot::Mutex;
@@ -8,13 +9,13 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use thalweg_core::access::Reader;
+use thalweg_core::access::{Principal, Reader};
 use thalweg_core::queue::Holder;
 
-/// The most sessions of a port, and of one connection.
-const MAX_SESSIONS: (usize, usize) = (10_000, 16);
-/// The most partitions in all sessions of a port, and in one.
-const MAX_PARTITIONS: (usize, usize) = (1_000_000, 10_000);
+/// The most sessions of one connection.
+const MAX_SESSIONS: usize = 16;
+/// The most partitions in one session.
+const MAX_PARTITIONS: usize = 10_000;
 
 /// The epoch that opens a session.
 pub(super) const OPEN: i32 = 0;
@@ -33,7 +34,7 @@ pub struct ShareSessions(Mutex<All>);
 #[derive(Default)]
 struct All {
     sessions: BTreeMap<Key, Session>,
-    partitions: usize,
+    usage: Usage,
     last_opening: u64,
 }
 
@@ -47,6 +48,12 @@ struct Session {
     opening: u64,
     /// Ends the session's locks when it is dropped.
     guard: Box<dyn Any + Send>,
+}
+
+impl Session {
+    fn principal(&self) -> Option<&Principal> {
+        self.owner.as_ref().map(|owner| &owner.principal)
+    }
 }
 
 /// The state of a session after a request.
@@ -89,7 +96,9 @@ impl All {
     }
 
     fn remove(&mut self, key: &Key) -> Option<Session> {
-        self.sessions.remove(key).inspect(|session| self.partitions -= session.partitions.len())
+        self.sessions
+            .remove(key)
+            .inspect(|session| self.usage.remove(session.principal(), session.partitions.len()))
     }
 }
 
@@ -125,8 +134,8 @@ pub(super) fn step(
     session.next_epoch = epoch.checked_add(1).unwrap_or(1);
     session.partitions.extend(added);
     forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
-    if session.partitions.len() > MAX_PARTITIONS.1
-        || all.partitions + session.partitions.len() > MAX_PARTITIONS.0
+    if session.partitions.len() > MAX_PARTITIONS
+        || !all.usage.add(session.principal(), session.partitions.len())
     {
         return Err(codes::SHARE_SESSION_LIMIT_REACHED);
     }
@@ -135,7 +144,6 @@ pub(super) fn step(
         partitions: session.partitions.iter().copied().collect(),
         closed: None,
     };
-    all.partitions += session.partitions.len();
     all.sessions.insert(key.clone(), session);
     Ok(step)
 }
@@ -144,7 +152,7 @@ pub(super) fn step(
 fn open(call: &Call, all: &mut All, key: &Key) -> Result<Session, i16> {
     let (before, mut opened) = (all.remove(key), call.share.opened.lock());
     opened.retain(|key, opening| all.is_open(key, *opening));
-    if all.sessions.len() >= MAX_SESSIONS.0 || opened.len() >= MAX_SESSIONS.1 {
+    if opened.len() >= MAX_SESSIONS {
         return Err(codes::SHARE_SESSION_LIMIT_REACHED);
     }
     let (holder, guard) = before.map_or_else(

@@ -17,7 +17,8 @@ use super::call::{CallId, ClientOfCall, Now, Output, QueueOrder, QueueResult, Ru
 use super::pending_replies::PendingReply;
 use super::timers::Timer;
 use super::topics::ImageTopics;
-use super::{Shard, wire};
+use super::{GroupConfig, Shard, wire};
+use crate::usage::ScarceLimit;
 use clock::LockClock;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -98,6 +99,28 @@ impl Sizes {
 impl Queues {
     pub(super) fn has(&self, id: &str) -> bool {
         self.all.contains_key(id)
+    }
+
+    pub(super) fn ids(&self) -> impl ExactSizeIterator<Item = &GroupId> {
+        self.all.keys()
+    }
+
+    /// The limits of queues that are nearly used up.
+    pub(super) fn scarce_limits(&self, config: &GroupConfig) -> Vec<ScarceLimit> {
+        let check = |name, used, max, amount: fn(&Entry) -> usize| {
+            let users = self.all.iter().map(|(id, entry)| (id.as_str(), amount(entry)));
+            ScarceLimit::check(name, used, max, users)
+        };
+        let Sizes { partitions, ranges, workers } = self.sizes;
+        let limits = [
+            check("partitions of queues", partitions, MAX_PARTITIONS, |entry| entry.sizes.partitions),
+            check("ranges of queues", ranges, MAX_RANGES, |entry| entry.sizes.ranges),
+            check("workers", workers, config.max_members, |entry| entry.sizes.workers),
+            check("waiting calls of queues", self.waiting.len(), config.max_held, |entry| {
+                entry.waiters.len()
+            }),
+        ];
+        limits.into_iter().flatten().collect()
     }
 
     pub(super) fn replay(&mut self, QueueRecord { group, change }: QueueRecord) {
