@@ -25,6 +25,8 @@ mod topics;
 mod upstream;
 mod write;
 
+pub use upstream::Admission;
+
 use body::Bodies;
 use cookie::Cookie;
 use error::{HttpError, JSON};

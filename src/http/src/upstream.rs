@@ -6,10 +6,30 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Extensions, HeaderValue, Request, Response};
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use thalweg_runtime::server::Calls;
 use tonic::body::Body;
 use tower::Service;
+
+/// An extension that all calls of one HTTP request share. With it, the broker checks the quotas of bytes only
+/// once for the request. A later call must not wait, because the request holds shared memory or locks by then.
+/// It must not be refused either, because each retry would use up the quota again with the earlier calls.
+#[derive(Debug, Clone, Default)]
+pub struct Admission(Arc<AtomicBool>);
+
+impl Admission {
+    /// Notes that a call with records or schemas has begun.
+    pub fn grant(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether such a call has begun.
+    pub fn is_granted(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
 
 /// A transport for the generated clients. Each call has the request's credential, trace context and connection.
 #[derive(Clone)]
@@ -19,13 +39,20 @@ pub(crate) struct Upstream {
     pub(crate) credentials: Vec<HeaderValue>,
     trace: [Option<(&'static str, HeaderValue)>; 2],
     connection: Extensions,
+    admission: Admission,
 }
 
 impl Upstream {
     pub(crate) fn new(calls: Calls, head: &Parts) -> Upstream {
         let credentials = credential::of_request(&head.headers);
         let trace = TRACE_HEADERS.map(|name| Some((name, head.headers.get(name)?.clone())));
-        Upstream { calls, credentials, trace, connection: head.extensions.clone() }
+        Upstream {
+            calls,
+            credentials,
+            trace,
+            connection: head.extensions.clone(),
+            admission: Admission::default(),
+        }
     }
 }
 
@@ -46,6 +73,7 @@ impl Service<Request<Body>> for Upstream {
             request.headers_mut().insert(*name, value.clone());
         }
         request.extensions_mut().extend(self.connection.clone());
+        request.extensions_mut().insert(self.admission.clone());
         self.calls.call(request)
     }
 }

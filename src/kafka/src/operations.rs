@@ -243,6 +243,9 @@ pub trait Operations: Send + Sync {
     /// Whether the caller has a right. The audit log notes nothing.
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool;
 
+    /// Writes a refusal to the audit log that has another reason than the rules.
+    fn audit_refusal(&self, operation: Operation, resource: Resource<'_>, why: &str);
+
     /// How long the caller's next request of this kind must wait for its quota, in milliseconds.
     fn throttle_time_ms(&self) -> i32;
 

@@ -18,9 +18,9 @@ use thalweg_tests::kafka::codes;
 use thalweg_tests::{kafka, kafka_message as message};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tonic::Status;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 use tonic_prost::prost::Message;
 
@@ -43,7 +43,17 @@ impl Limited {
         let server = Secured::start(&[("THALWEG_HTTP_LISTEN", &web.0)]);
         let token = server.user("ann");
         server.admin(&["topic", "create", "large", "jobs", "--partitions", "1"]);
-        server.admin(&["acl", "add", "ann", "all", "*", "group:*", "subject:*", "cluster"]);
+        server.admin(&[
+            "acl",
+            "add",
+            "ann",
+            "all",
+            "*",
+            "group:*",
+            "subject:*",
+            "transactional-id:*",
+            "cluster",
+        ]);
         server.admin(&["quota", "set", "ann", "--bytes-in", "64KiB", "--bytes-out", "64KiB"]);
         let schema = server.token_file("text.avsc");
         std::fs::write(&schema, r#""string""#).unwrap();
@@ -105,37 +115,29 @@ async fn no_protocol_gives_data_to_a_caller_over_its_quota_until_that_is_raised(
         "QueueService/Receive",
         "QueueService/ListDeadRecords",
         "DelayService/ListDelayedRecords",
+        "SchemaService/RegisterSchema",
+        "SchemaService/FindSchema",
+        "SchemaService/CheckSchema",
+        "SchemaService/GetSchema",
+        "SchemaService/GetSchemaVersion",
+        "SchemaService/ListSchemaVersions",
+        "SchemaService/DecodeRecords",
+        "SchemaService/EncodeValues",
     ] {
         let refused = ann.call(rpc, ()).await.unwrap_err();
         assert!(refused.message().contains("user:ann has used up its quota"), "{rpc}: {refused}");
     }
-    assert_eq!(ann.http_status("POST /queues/q/receive?topic=jobs", "").await, 429);
+    for line in ["POST /queues/q/receive?topic=jobs", "GET /schemas/ids/1"] {
+        assert_eq!(ann.http_status(line, "").await, 429, "{line}");
+    }
+    assert_eq!(ann.http_status("POST /topics/jobs/records?encode", r#""job""#).await, 429);
 
     let mut waiting = FuturesUnordered::new();
-    for rpc in [
-        "RegisterSchema",
-        "FindSchema",
-        "CheckSchema",
-        "GetSchema",
-        "GetSchemaVersion",
-        "ListSchemaVersions",
-        "DecodeRecords",
-        "EncodeValues",
-    ] {
-        let call = async move {
-            let code = ann.call(&format!("SchemaService/{rpc}"), ()).await.err().map(|status| status.code());
-            assert_ne!(code, Some(Code::ResourceExhausted), "{rpc}");
-            rpc
-        };
-        waiting.push(call.boxed_local());
-    }
-    for line in ["GET /schemas/ids/1", "GET /topics/jobs/records"] {
-        let call = async move {
-            assert_eq!(ann.http_status(line, "").await, 200, "{line}");
-            line
-        };
-        waiting.push(call.boxed_local());
-    }
+    let read = async move {
+        assert_eq!(ann.http_status("GET /topics/jobs/records?decode", "").await, 200);
+        "a read over HTTP"
+    };
+    waiting.push(read.boxed_local());
     let fetch = async move {
         assert_eq!(codes(&reader.call(12, &in_session).await.unwrap()), [0; 0]);
         "a fetch in a session"
@@ -258,9 +260,8 @@ async fn a_share_fetch_over_the_quota_settles_and_gets_no_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
 async fn an_http_write_is_not_refused_for_the_bytes_of_its_own_encoding() {
     let ann = Limited::start().await;
-    let value = format!("\"{}\"", "x".repeat(300_000));
+    let value = format!("\"{}\"", "x".repeat(900_000));
     assert_eq!(ann.http_status("POST /topics/jobs/records?encode", &value).await, 200);
 }

@@ -16,7 +16,7 @@ fn team(server: &Secured, name: &str) -> String {
 }
 
 fn wait_for_log_line(server: &Secured, parts: &[&str]) {
-    eventually("the log names the largest user", || {
+    eventually("the log has the line", || {
         let log = String::from_utf8(server.dev.log()).unwrap();
         log.lines().find(|line| parts.iter().all(|part| line.contains(part))).map(drop)
     });
@@ -49,7 +49,7 @@ async fn only_the_log_names_the_team_that_fills_a_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_team_cannot_take_all_share_sessions() {
+async fn one_team_cannot_take_all_share_sessions_and_refusals_are_logged() {
     let server = Secured::start(&[]);
     let [shop, bank] = ["shop", "bank"].map(|name| team(&server, name));
     let open = |group: &str, member: usize| {
@@ -70,6 +70,15 @@ async fn one_team_cannot_take_all_share_sessions() {
     wait_for_log_line(&server, &["a limit of share sessions is reached", "user:shop"]);
     let mut other = server.kafka_as("bank", &bank).await;
     assert_eq!(other.call(1, &open("bank-q", 0)).await.unwrap().error_code, 0);
+
+    server.admin(&["acl", "add", "bank", "read", "group:shop-q"]);
+    assert_ne!(other.call(1, &open("shop-q", 0)).await.unwrap().error_code, 0);
+    wait_for_log_line(&server, &["denied", "user:bank", "belongs to another principal"]);
+
+    server.admin(&["quota", "set", "bank", "--connections", "1"]);
+    let _counted = server.kafka_as("bank", &bank).await;
+    assert_ne!(server.kafka().await.log_in("bank", &bank).await.ok(), Some(0));
+    wait_for_log_line(&server, &["throttled", "user:bank"]);
 }
 
 #[test]

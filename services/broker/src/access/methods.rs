@@ -40,12 +40,6 @@ impl Method {
         }
     }
 
-    /// Whether a call waits for its quotas of bytes without a time limit. Such a call is a step of a larger
-    /// read or write. If it were refused, each retry would use up the quota again with the earlier steps.
-    pub fn waits_without_limit(self) -> bool {
-        matches!(self, Method::Lookup | Method::Exchange)
-    }
-
     /// Whether a group member could lose its partitions if the call is refused.
     pub fn keeps_a_session(self) -> bool {
         matches!(self, Method::Poll | Method::Heartbeat)

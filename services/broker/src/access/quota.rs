@@ -3,7 +3,6 @@
 use super::authenticate::AccessControl;
 use super::connections::Connections;
 use super::methods::Method;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
@@ -22,6 +21,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// Polls and heartbeats wait no longer than this, and are never refused: the member would lose its
 /// partitions.
 const LONGEST_MEMBER_WAIT: Duration = Duration::from_secs(3);
+/// Calls with schemas wait this long for a quota of bytes. A consumer at its quota is always a little ahead of
+/// it, and its deserializer may not retry.
+const LONGEST_SCHEMA_WAIT: Duration = Duration::from_secs(5);
 /// How often a waiting call checks whether its quota was raised.
 const QUOTA_CHECK: Duration = Duration::from_secs(1);
 /// From this number of callers on, those without open calls are forgotten.
@@ -187,27 +189,22 @@ impl Throttle {
         {
             return Err(error);
         }
-        if !method.waits_without_limit() {
-            return self.wait_or_refuse(method, method.byte_quotas()).await;
-        }
-        self.wait_or_refuse(method, &[]).await?;
-        join_all(method.byte_quotas().iter().map(|what| self.wait_until_paid(*what))).await;
-        Ok(())
-    }
-
-    /// Counts a call, and waits for a short time for the quota of calls and for `byte_quotas`.
-    async fn wait_or_refuse(&self, method: Method, byte_quotas: &[Use]) -> Result<(), ApiError> {
         let now = Instant::now();
         let mut latest = None;
-        for &what in [Use::Calls].iter().chain(byte_quotas) {
+        for &what in [Use::Calls].iter().chain(method.byte_quotas()) {
             let Some(limit) = self.limit(what) else { continue };
             let Some(until) = self.charge(what, 0) else { continue };
-            if until - now > LONGEST_WAIT && !method.keeps_a_session() {
+            let longest = match method {
+                Method::Poll | Method::Heartbeat => LONGEST_MEMBER_WAIT,
+                Method::Lookup | Method::Exchange if what != Use::Calls => LONGEST_SCHEMA_WAIT,
+                _ => LONGEST_WAIT,
+            };
+            if until - now > longest && !method.keeps_a_session() {
                 let message =
                     format!("{} has used up its quota of {limit} {what} per second", self.principal);
                 return Err(ApiError::new(ErrorCode::Throttled, message));
             }
-            latest = latest.max(Some(until.min(now + LONGEST_MEMBER_WAIT)));
+            latest = latest.max(Some(until.min(now + longest)));
         }
         // Heartbeats and polls are never refused. If those above the quota counted, their debt would grow
         // without end.

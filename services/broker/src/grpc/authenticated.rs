@@ -3,7 +3,7 @@
 
 use super::methods::method_of;
 use super::paced_body::PacedBody;
-use crate::access::{AccessControl, ClientAccess, Method, Shown, Use};
+use crate::access::{Access, AccessControl, ClientAccess, Method, Shown, Use};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
@@ -15,6 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use thalweg_core::access::bearer_token;
+use thalweg_http::Admission;
 use thalweg_proto::ApiError;
 use thalweg_runtime::server::OpenHandshake;
 use thalweg_runtime::tls::{PeerName, RefusedCertificate};
@@ -23,7 +24,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 
-/// Adds an [`Access`](crate::access::Access) to each request, if access is checked.
+/// Adds an [`Access`] to each request, if access is checked.
 #[derive(Debug, Clone)]
 pub struct Authenticated<S> {
     inner: S,
@@ -72,7 +73,7 @@ where
                 handshake.end();
             }
             let (method, throttle) = (method_of(request.uri().path()), access.throttle());
-            if let Err(error) = access.begin_call(method, request.extensions().get()).await {
+            if let Err(error) = admit(&access, method, request.extensions()).await {
                 return Ok(error.to_status().into_http());
             }
             // Nothing behind this point can log or forward the credential.
@@ -83,12 +84,6 @@ where
                 Body::new(body.waiting(method == Method::Upload))
             });
             let answer = inner.call(request).await?;
-            if method == Method::Exchange
-                && let Some(throttle) = &throttle
-            {
-                // Otherwise the bytes of an EncodeValues would cause the refusal of the write that follows.
-                throttle.wait_until_paid(Use::BytesIn).await;
-            }
             Ok(answer.map(|body| {
                 let body = PacedBody::new(body, throttle, Use::BytesOut).waiting(method == Method::Download);
                 if !method.is_stream() {
@@ -98,6 +93,24 @@ where
             }))
         }))
     }
+}
+
+/// Waits until the caller's quota lets a call begin. Of the calls of one HTTP request, only the first one with
+/// data waits for the quotas of bytes. The bytes of all of them count.
+async fn admit(access: &Access, method: Method, extensions: &Extensions) -> Result<(), ApiError> {
+    let admission = extensions.get::<Admission>();
+    let waits_for_bytes = !method.byte_quotas().is_empty();
+    if waits_for_bytes && admission.is_some_and(Admission::is_granted) {
+        return access.begin_call(Method::Small, extensions.get()).await;
+    }
+    access.begin_call(method, extensions.get()).await?;
+    // A download pauses for the bytes of the calls that decode its records, too.
+    if let Some(admission) = admission
+        && (waits_for_bytes || method == Method::Download)
+    {
+        admission.grant();
+    }
+    Ok(())
 }
 
 /// What a request shows as its credential. A certificate counts only without a token.

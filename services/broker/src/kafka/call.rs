@@ -322,6 +322,10 @@ impl thalweg_kafka::Operations for Call {
         self.caller.access.may(operation, resource)
     }
 
+    fn audit_refusal(&self, operation: Operation, resource: Resource<'_>, why: &str) {
+        self.caller.access.audit_refusal(operation, resource, why);
+    }
+
     fn throttle_time_ms(&self) -> i32 {
         let wait = self.charge_quota(0).map_or(Duration::ZERO, |until| until - Instant::now());
         // A client sends nothing on its connection during this time, not even acknowledgements.

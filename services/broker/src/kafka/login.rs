@@ -97,7 +97,7 @@ impl<'a> Login<'a> {
                 "a connection cannot change its principal",
             ));
         }
-        access.throttle().map_or(Ok(()), |throttle| throttle.admit(&self.connection))?;
+        access.admit_connection(&self.connection)?;
         self.handshake.end();
         self.access.send_replace(Some(access.clone()));
         Ok(access)

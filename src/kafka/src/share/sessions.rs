@@ -9,7 +9,7 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use thalweg_core::access::{Principal, Reader};
+use thalweg_core::access::{OWNED_BY_OTHER, Operation, Principal, Reader, Resource};
 use thalweg_core::queue::Holder;
 
 /// The most sessions of one connection.
@@ -119,6 +119,8 @@ pub(super) fn step(
         .zip(caller)
         .is_some_and(|(session, caller)| !caller.may_act_for(session.owner.as_ref()))
     {
+        drop(all);
+        call.operations.audit_refusal(Operation::Read, Resource::group(&key.0), OWNED_BY_OTHER);
         return Err(codes::GROUP_AUTHORIZATION_FAILED);
     }
     let mut session = match all.sessions.get(key).map(|session| session.next_epoch) {
