@@ -21,7 +21,8 @@ const DUE_DAY_MS: i64 = 1_830_297_600_000;
 /// The length of a day, in milliseconds.
 const DAY_MS: i64 = 86_400_000;
 
-fn unpack(archive: &Path, into: &Path) {
+/// Unpacks an archive of `tests/stored`.
+pub fn unpack(archive: &Path, into: &Path) {
     let file = File::open(archive).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
     tar::Archive::new(zstd::Decoder::new(file).unwrap()).unpack(into).unwrap();
 }
