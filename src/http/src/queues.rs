@@ -182,7 +182,7 @@ pub(crate) async fn describe(
 ) -> Result<Response<Body>, HttpError> {
     query.finish()?;
     let queue = queues(upstream)
-        .describe_queue(v1::DescribeQueueRequest { group_id: id.to_owned() })
+        .describe_queue(v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: false })
         .await?
         .into_inner();
     let sum = v1::QueuePartition::sum(&queue.partitions);

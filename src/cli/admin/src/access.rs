@@ -151,16 +151,19 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
                 operation: operation_to_proto(operation).into(),
                 resource_type: resource_type_to_proto(resource.kind).into(),
                 resource_name: resource.name,
+                enforce: false,
             };
             let answer = admin.check_access(request).await.map_err(failed)?;
+            let why = match &answer.rule {
+                _ if answer.is_super_user => format!("{principal} may do everything"),
+                _ if !answer.reason.is_empty() => answer.reason.clone(),
+                // An older broker gives no reason.
+                Some(rule) => describe(rule),
+                None => "no rule allows it".to_owned(),
+            };
             match global.output {
                 OutputFormat::Text => {
                     let decision = if answer.allowed { "allowed" } else { "denied" };
-                    let why = match &answer.rule {
-                        Some(rule) => describe(rule),
-                        None if answer.is_super_user => format!("{principal} may do everything"),
-                        None => "no rule allows it".to_owned(),
-                    };
                     print_line(&format!("{decision}: {why}"))?;
                     if principal.as_str().starts_with("oidc:") {
                         eprintln!(
@@ -172,7 +175,7 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
                     let rule = answer.rule.as_ref().map(rule_json);
                     let allowed = answer.allowed;
                     print_json(
-                        &json!({"allowed": allowed, "rule": rule, "super_user": answer.is_super_user}),
+                        &json!({"allowed": allowed, "rule": rule, "super_user": answer.is_super_user, "reason": why}),
                     )?;
                 }
             }

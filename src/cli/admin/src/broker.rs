@@ -34,7 +34,7 @@ pub async fn run(global: &Global, command: BrokerCommand) -> Result<(), CliError
         }
         BrokerCommand::Unregister { id } => {
             let refuse = |error: ClientError| match error.code() {
-                Some(ErrorCode::UnknownBroker) => request_error(error),
+                Some(ErrorCode::UnknownBroker | ErrorCode::PermissionDenied) => request_error(error),
                 _ => CliError::failed(error)
                     .with_hint(format!("move its replicas away (thalweg broker drain {id}), then stop it")),
             };

@@ -13,7 +13,9 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::leader::{change, have_leader};
 use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
+use thalweg_core::access::{Operation, Resource};
 
 /// How often the cluster's health is checked while waiting.
 const HEALTH_POLL: Duration = Duration::from_millis(500);
@@ -68,7 +70,10 @@ async fn describe(global: &Global, admin: &Admin) -> Result<(), CliError> {
     let cluster = admin.describe_cluster().await.map_err(|error| refused(error, None))?;
     match global.output {
         OutputFormat::Text => print_line(&cluster_text(&cluster))?,
-        OutputFormat::Json => print_json(&cluster_json(&cluster))?,
+        OutputFormat::Json => {
+            warn_of_hidden_problems(admin).await;
+            print_json(&cluster_json(&cluster))?;
+        }
     }
     match cluster.offline_partitions {
         0 => Ok(()),
@@ -97,6 +102,7 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
         tokio::time::sleep(HEALTH_POLL.min(left)).await;
     };
     let healthy = complaints.is_empty();
+    warn_of_hidden_problems(admin).await;
     match global.output {
         OutputFormat::Text if healthy => print_line("healthy")?,
         OutputFormat::Text => complaints.iter().try_for_each(|complaint| print_line(complaint))?,
@@ -114,6 +120,13 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
         return Ok(());
     }
     Err(CliError::failed("the cluster is not healthy").with_hint("for details: thalweg cluster describe"))
+}
+
+/// Warns a caller who gets an empty list of problems, whatever the brokers report.
+async fn warn_of_hidden_problems(admin: &Admin) {
+    if let Ok(false) = permissions::may(admin, Operation::Describe, Resource::CLUSTER).await {
+        eprintln!("warning: you may not describe the cluster, so problems such as full disks are left out");
+    }
 }
 
 /// Returns the problems of the cluster, one sentence each.

@@ -9,8 +9,10 @@ use thalweg_cli_common::connect::connect;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, ResourceType};
 use thalweg_core::group::OFFSETS_TOPIC;
 
 /// Runs a subcommand.
@@ -67,6 +69,7 @@ async fn list(
 }
 
 async fn delete(global: &Global, admin: &Admin, groups: &[String]) -> Result<(), CliError> {
+    permissions::require_for_several(admin, Operation::Delete, ResourceType::Group, groups).await?;
     // One call per group: if a call fails, the groups before it are deleted and reported.
     for group in groups {
         admin.delete_group(group).await.map_err(|error| request_error(error, Some(group)))?;
@@ -101,6 +104,7 @@ fn hint(code: ErrorCode, group: Option<&str>) -> Option<String> {
         }
         ErrorCode::WrongGroupKind => Some("queues have their own commands: thalweg queue --help".to_owned()),
         ErrorCode::UnknownTopic => Some("list the topics: thalweg topic list".to_owned()),
+        ErrorCode::PermissionDenied => CliError::hint_for(code, None),
         _ => None,
     }
 }

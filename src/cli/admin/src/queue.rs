@@ -10,8 +10,10 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_line, print_lines};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::queue::settings;
 
 /// Runs a subcommand.
@@ -50,11 +52,17 @@ async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Resul
     if let Some(name) = names.iter().find(|name| names.iter().filter(|other| other == name).count() > 1) {
         return Err(CliError::usage(format!("the setting {name} is given twice")));
     }
-    let all =
-        admin.configure_queue(&args.queue, set, &args.unset).await.map_err(|error| match error.code() {
-            Some(ErrorCode::UnknownTopic) => refused(error, args.dead_letter_topic.as_deref()),
-            _ => queue_error(error, &args.queue),
-        })?;
+    // Without any setting, the command still creates the queue if the caller may do that.
+    let is_change = !names.is_empty()
+        || permissions::may(admin, Operation::AlterConfigs, Resource::group(&args.queue)).await?;
+    let all = match is_change {
+        true => admin.configure_queue(&args.queue, set, &args.unset).await,
+        false => admin.describe_queue_settings(&args.queue).await,
+    };
+    let all = all.map_err(|error| match error.code() {
+        Some(ErrorCode::UnknownTopic) => refused(error, args.dead_letter_topic.as_deref()),
+        _ => queue_error(error, &args.queue),
+    })?;
     match global.output {
         OutputFormat::Text => print_lines(describe::settings_table(&all)),
         OutputFormat::Json => {
@@ -64,6 +72,9 @@ async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Resul
 }
 
 async fn delete(global: &Global, admin: &Admin, queues: &[String]) -> Result<(), CliError> {
+    for queue in queues {
+        permissions::require(admin, Operation::Delete, Resource::group(queue)).await?;
+    }
     for queue in queues {
         // The call for the deletion would delete a consumer group too.
         admin.describe_queue(queue).await.map_err(|error| queue_error(error, queue))?;

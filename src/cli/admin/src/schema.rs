@@ -3,12 +3,14 @@
 mod compare;
 mod content;
 mod file;
+mod import_plan;
 mod imports;
+mod register;
 mod rest;
 mod transfer;
+mod usage;
 
 use serde_json::{Value, json};
-use std::collections::HashMap;
 use thalweg_cli_args::schemas::{ConfigureArgs, SchemaArgs, SchemaCommand, SchemaFile};
 use thalweg_cli_common::connect::connect;
 use thalweg_cli_common::error::CliError;
@@ -21,7 +23,7 @@ use thalweg_client::{Admin, proto};
 pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
     let (lines, value) = match args.command {
-        SchemaCommand::Register { schema, normalize } => register(&admin, schema, normalize).await?,
+        SchemaCommand::Register { schema, normalize } => register::run(&admin, schema, normalize).await?,
         SchemaCommand::Check(schema) => return check(global, &admin, schema).await,
         SchemaCommand::List { subject, deleted } => list(&admin, subject, deleted).await?,
         SchemaCommand::Show { subject, number, id } => show(&admin, subject, number, id).await?,
@@ -37,6 +39,7 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
         SchemaCommand::Export(args) => transfer::export(admin, &args).await?,
         SchemaCommand::Import(args) => transfer::import(admin, &args).await?,
         SchemaCommand::Configure(args) => configure(&admin, args).await?,
+        SchemaCommand::Usage => usage::run(&admin).await?,
     };
     match global.output {
         OutputFormat::Text => print_lines(lines),
@@ -46,43 +49,6 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
 
 /// The output of a command, as text and as JSON.
 type Output = Result<(Vec<String>, Value), CliError>;
-
-async fn register(admin: &Admin, file: SchemaFile, normalize: bool) -> Output {
-    let (schema, imports) = imports::read(&file)?;
-    let (mut lines, mut values, mut numbers) = (Vec::new(), Vec::new(), HashMap::new());
-    let own = proto::SchemaImport { subject: file.subject.clone(), schema: Some(schema) };
-    for proto::SchemaImport { subject, mut schema } in imports.into_iter().chain([own]) {
-        for reference in
-            schema.iter_mut().flat_map(|schema| &mut schema.references).filter(|one| one.version == -1)
-        {
-            reference.version = numbers.get(&reference.subject).copied().unwrap_or(-1);
-        }
-        let request = proto::RegisterSchemaRequest { subject, schema, normalize, ..Default::default() };
-        // The imports before a refused schema stay registered.
-        let answer = admin
-            .register_schema(&request)
-            .await
-            .inspect_err(|_| lines.iter().for_each(|line| eprintln!("{line}")));
-        let answer = answer.map_err(|error| match request.subject == file.subject {
-            true => schema_error(error),
-            false => schema_error(error)
-                .with_detail(format_args!(" (in {}, which the schema uses)", request.subject)),
-        })?;
-        let (proto::SchemaVersion { subject, version, id, guid, .. }, is_new) =
-            (answer.version.unwrap_or_default(), answer.is_new);
-        lines.push(match is_new {
-            true => format!("registered version {version} of subject {subject}, with id {id}"),
-            false => format!("subject {subject} has this schema already: version {version}, with id {id}"),
-        });
-        values.push(json!({"subject": subject, "version": version, "id": id, "guid": guid, "new": is_new}));
-        numbers.insert(subject, version);
-    }
-    let mut value = values.pop().unwrap_or_default();
-    if !values.is_empty() {
-        value["imports"] = values.into();
-    }
-    Ok((lines, value))
-}
 
 async fn check(global: &Global, admin: &Admin, file: SchemaFile) -> Result<(), CliError> {
     let (schema, imports) = imports::read(&file)?;

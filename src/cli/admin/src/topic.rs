@@ -14,7 +14,9 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{comma, print_json, print_line, print_lines};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, NewTopic, PartitionOffsets, proto};
+use thalweg_core::access::{Operation, Resource, ResourceType};
 use thalweg_core::config::{expand_unit, with_unit};
 use thalweg_core::{ErrorCode, PartitionId};
 
@@ -29,31 +31,13 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
     match args.command {
         TopicCommand::Create { names, partitions, replication_factor, configs, if_not_exists } => {
+            permissions::require_for_several(&admin, Operation::Create, ResourceType::Topic, &names).await?;
             let mut created = Vec::new();
             let mut failures = Failures::new(names.len());
             for name in names {
-                let topic = NewTopic {
-                    name: name.clone(),
-                    partitions,
-                    replication_factor,
-                    configs: plain_numbers(&configs),
-                };
-                let create = async {
-                    match admin.create_topic(topic).await {
-                        Err(error)
-                            if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) =>
-                        {
-                            let found = admin.describe_topics(std::slice::from_ref(&name)).await?;
-                            Ok((found, format!("topic {name} exists already")))
-                        }
-                        Err(error) => Err(error),
-                        Ok(topic) => {
-                            let text = created_text(&topic, &configs);
-                            Ok((vec![topic], text))
-                        }
-                    }
-                };
-                let (topics, text) = match change(&admin, create, |error| refused(error, Some(&name))).await {
+                let topic =
+                    NewTopic { name, partitions, replication_factor, configs: plain_numbers(&configs) };
+                let (value, text) = match create(&admin, topic, &configs, if_not_exists).await {
                     Ok(done) => done,
                     Err(error) => {
                         failures.add(error)?;
@@ -63,7 +47,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 if global.output == OutputFormat::Text {
                     print_line(&text)?;
                 }
-                created.extend(topics.iter().map(topic_json));
+                created.push(value);
             }
             failures.result("created")?;
             match global.output {
@@ -94,24 +78,30 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 ));
             }
             let refuse = |error| refused(error, Some(&name));
+            let mut stored = BTreeMap::new();
             if !configs.is_empty() || !delete_configs.is_empty() {
+                if partitions.is_some() {
+                    permissions::require(&admin, Operation::Alter, Resource::topic(&name)).await?;
+                }
                 let altered = admin.alter_configs(&name, plain_numbers(&configs), delete_configs);
-                change(&admin, altered, refuse).await?;
+                stored = change(&admin, altered, refuse).await?;
             }
             if let Some(total) = partitions {
-                change(&admin, admin.create_partitions(&name, total), refuse).await?;
+                stored = change(&admin, admin.create_partitions(&name, total), refuse).await?.configs;
             }
             match global.output {
                 OutputFormat::Text => {
-                    let topics = admin.describe_topics(std::slice::from_ref(&name)).await.map_err(refuse)?;
-                    let settings =
-                        topics.first().map(|topic| settings_text(topic, &configs)).unwrap_or_default();
+                    let settings = settings_text(&stored, &configs);
                     print_line(&format!("altered topic {name}{settings}"))
                 }
-                OutputFormat::Json => describe(global, &admin, &[name]).await,
+                OutputFormat::Json if may_describe(&admin, &name).await? => {
+                    describe(global, &admin, &[name]).await
+                }
+                OutputFormat::Json => print_json(&json!({"name": name, "configs": stored})),
             }
         }
         TopicCommand::Delete { names } => {
+            permissions::require_for_several(&admin, Operation::Delete, ResourceType::Topic, &names).await?;
             let mut deleted = Vec::new();
             let mut failures = Failures::new(names.len());
             for name in names {
@@ -146,6 +136,37 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             moves::elect(global, &admin, name, partitions, unclean).await
         }
     }
+}
+
+/// Creates one topic. Returns the result as JSON and as text. `typed` has the settings as the user wrote them.
+async fn create(
+    admin: &Admin,
+    topic: NewTopic,
+    typed: &[(String, String)],
+    if_not_exists: bool,
+) -> Result<(Value, String), CliError> {
+    let name = topic.name.clone();
+    let refuse = |error| refused(error, Some(&name));
+    let request = async {
+        match admin.create_topic(topic).await {
+            Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(None),
+            created => created.map(Some),
+        }
+    };
+    if let Some(created) = change(admin, request, refuse).await? {
+        return Ok((topic_json(&created), created_text(&created, typed)));
+    }
+    let existing = match may_describe(admin, &name).await? {
+        true => admin.describe_topics(std::slice::from_ref(&name)).await.map_err(refuse)?,
+        false => Vec::new(),
+    };
+    let value = existing.first().map_or_else(|| json!({"name": name}), topic_json);
+    Ok((value, format!("topic {name} exists already")))
+}
+
+/// Whether the caller may describe a topic. Neither `create` nor `alter-configs` implies that.
+async fn may_describe(admin: &Admin, name: &str) -> Result<bool, CliError> {
+    permissions::may(admin, Operation::Describe, Resource::topic(name)).await
 }
 
 /// The errors of a command that takes several names: one error does not prevent the others.
@@ -190,7 +211,11 @@ fn print_one_or_all(mut results: Vec<Value>) -> Result<(), CliError> {
 fn created_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
     let count = topic.partitions.len();
     let plural = if count == 1 { "" } else { "s" };
-    format!("created topic {} with {count} partition{plural}{}", topic.name, settings_text(topic, typed))
+    format!(
+        "created topic {} with {count} partition{plural}{}",
+        topic.name,
+        settings_text(&topic.configs, typed)
+    )
 }
 
 /// The settings as the cluster stores them. Controllers of an older version know no units.
@@ -200,10 +225,9 @@ fn plain_numbers(typed: &[(String, String)]) -> BTreeMap<String, String> {
 
 /// The settings that the cluster stores in another form than the user typed, for example `retention.ms=7d`,
 /// each on a line of its own.
-fn settings_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
-    let stored = |key: &String| topic.configs.get(key);
+fn settings_text(stored: &BTreeMap<String, String>, typed: &[(String, String)]) -> String {
     let converted =
-        typed.iter().filter_map(|(key, text)| Some((key, stored(key).filter(|value| *value != text)?)));
+        typed.iter().filter_map(|(key, text)| Some((key, stored.get(key).filter(|value| *value != text)?)));
     converted.map(|(key, value)| format!("\n  {key}={}", with_unit(key, value))).collect()
 }
 

@@ -11,8 +11,10 @@ use thalweg_cli_common::connect::connect;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ClientError, proto};
+use thalweg_core::access::{Operation, ResourceType};
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::{ErrorCode, Timestamp};
 
@@ -127,6 +129,8 @@ fn description_json(found: &proto::TransactionDescription) -> Value {
 }
 
 async fn abort(global: &Global, admin: &Admin, args: AbortArgs) -> Result<(), CliError> {
+    permissions::require_for_several(admin, Operation::Write, ResourceType::TransactionalId, &args.ids)
+        .await?;
     let mut failed = None;
     for id in &args.ids {
         if let Err(error) = admin.abort_transaction(id).await {

@@ -101,7 +101,7 @@ pub enum AclCommand {
     #[command(after_help = format!("Example:
   thalweg acl check billing write invoices
 
-The exit code is 0 if the operation is allowed, and 1 if it is not.
+The exit code is 0 if the operation is allowed, and 1 if it is not. '*' asks about all topics, and 'subject:*' about all subjects.
 
 {ACL_HELP}"))]
     Check {

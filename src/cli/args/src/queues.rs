@@ -35,7 +35,7 @@ The first Ctrl-C lets the running commands finish.")]
         #[arg(value_name = "QUEUE")]
         queue: String,
     },
-    /// Change the settings of a queue, and create it if necessary
+    /// Show or change the settings of a queue, and create it if necessary
     #[command(after_help = "Examples:
   thalweg queue configure mailers --deliveries 10 --pause 5s --dead-letter-topic mails-failed
   thalweg queue configure accounts --order-by-key

@@ -72,7 +72,8 @@ subject with its name: the path of an import, Avro's full name, or the path in a
   thalweg schema import http://registry:8081
   thalweg schema import schemas.json
 
-The registry takes no other new versions meanwhile. The command can run again, and then copies what is new.")]
+The registry takes no other new versions meanwhile. The command can run again, and then copies what is new.
+If you may not change the settings of the whole registry, only the imported subjects are locked.")]
     Import(TransferArgs),
     /// Delete one or all versions of a subject. Their ids still work, until they are deleted permanently
     Delete {
@@ -92,6 +93,8 @@ The registry takes no other new versions meanwhile. The command can run again, a
   thalweg schema configure orders-value --unset compatibility
   thalweg schema configure --mode readonly")]
     Configure(ConfigureArgs),
+    /// Show how full the registry is, and which subjects take the most room
+    Usage,
 }
 
 #[derive(Debug, Args)]

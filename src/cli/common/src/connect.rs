@@ -106,7 +106,10 @@ pub fn unconnected(global: &Global) -> impl FnOnce(ClientError) -> CliError {
 
 /// Converts the error of a request, and adds the hint for its code.
 pub fn refused(error: ClientError, topic: Option<&str>) -> CliError {
-    let hint = error.code().and_then(|code| CliError::hint_for(code, topic));
+    let hint = error
+        .code()
+        .filter(|_| !needs_more_than_a_rule(&error))
+        .and_then(|code| CliError::hint_for(code, topic));
     let failed = match error {
         ClientError::Config(error) => CliError::usage(error),
         error => CliError::failed(error),
@@ -115,4 +118,12 @@ pub fn refused(error: ClientError, topic: Option<&str>) -> CliError {
         Some(hint) => failed.with_hint(hint),
         None => failed,
     }
+}
+
+/// Whether this is a refusal that no single access rule would lift.
+fn needs_more_than_a_rule(error: &ClientError) -> bool {
+    let refusal = error.api_error().filter(|error| error.code == ErrorCode::PermissionDenied);
+    refusal.is_some_and(|refusal| {
+        ["super user", "all rights"].iter().any(|words| refusal.message.contains(words))
+    })
 }

@@ -9,6 +9,7 @@ pub mod hints;
 pub mod leader;
 pub mod logins;
 pub mod output;
+pub mod permissions;
 pub mod profiles;
 pub mod signals;
 pub mod time;

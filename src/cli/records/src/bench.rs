@@ -14,7 +14,9 @@ use thalweg_cli_args::bench::{BenchArgs, BenchCommand, Common, Until};
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_common::permissions;
 use thalweg_client::{Client, NewTopic};
+use thalweg_core::access::{Operation, Resource};
 
 /// Runs `thalweg bench`.
 pub async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
@@ -32,6 +34,17 @@ pub async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
         BenchCommand::Limits(args) => limits::run(global, &args),
         BenchCommand::Suite(args) => suite::run(global, &args).await,
     }
+}
+
+/// Checks that a benchmark may use a topic or group that it is about to create, and may delete it at the end.
+async fn require_temporary(
+    client: &Client,
+    operation: Operation,
+    resource: Resource<'_>,
+) -> Result<(), CliError> {
+    let admin = client.admin();
+    permissions::require(&admin, operation, resource).await?;
+    permissions::require(&admin, Operation::Delete, resource).await
 }
 
 /// The topic of a benchmark. A topic that the benchmark has created is deleted at the end.
@@ -61,6 +74,7 @@ impl BenchTopic {
         let since_epoch =
             std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let name = format!("bench-{}-{}", std::process::id(), since_epoch.as_micros());
+        require_temporary(client, Operation::Write, Resource::topic(&name)).await?;
         let topic = NewTopic {
             name: name.clone(),
             partitions: Some(common.partitions),

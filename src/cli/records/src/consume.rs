@@ -18,9 +18,11 @@ use thalweg_cli_args::records::{ConsumeArgs, Formatter};
 use thalweg_cli_common::connect::{connect_in_rack, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::{exit_on_second_signal, stop_signal};
 use thalweg_client::Client;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
+use thalweg_core::access::Operation;
 use thalweg_core::group::OFFSETS_TOPIC;
 
 /// Runs `thalweg consume`.
@@ -71,7 +73,7 @@ async fn check_topic(client: &Client, topic: &str, args: &ConsumeArgs) -> Result
             "--formatter offsets decodes {OFFSETS_TOPIC}, not {topic}"
         )));
     }
-    let metadata = client.metadata(topic).await.map_err(|error| {
+    let metadata = permissions::metadata_for(client, Operation::Read, topic).await.map_err(|error| {
         let is_pattern = error.code().is_some() && topic.contains(['*', '+', '?', '|', '[', '(', '^', '$']);
         let error = refused(error, Some(topic));
         match is_pattern {

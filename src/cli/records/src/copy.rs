@@ -10,12 +10,14 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::stop_signal;
 use thalweg_client::{
     Chunk, Client, DeliveryError, Header, Isolation, NewTopic, OffsetReset, Producer, ProducerConfig,
-    ProducerRecord, ReaderConfig, Start,
+    ProducerRecord, ReaderConfig, Start, proto,
 };
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 
 /// Runs `thalweg topic copy`.
 pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
@@ -42,15 +44,17 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     if args.from == args.to && cluster_id(&source).await? == cluster_id(&target).await? {
         return Err(CliError::usage("a topic cannot be copied to itself"));
     }
-    let same_partitions = prepare_target(&source, &target, &args).await?;
+    permissions::require(&source.admin(), Operation::Read, Resource::topic(&args.from)).await?;
+    permissions::require(&target.admin(), Operation::Write, Resource::topic(&args.to)).await?;
+    let (from, to) = prepare_target(&source, &target, &args).await?;
     let mut config = ProducerConfig::default();
-    config.max_request_size = config.max_request_size.max(max_message_bytes(&target, &args.to).await?);
+    config.max_request_size = config.max_request_size.max(max_message_bytes(&target, &to).await?);
     config.buffer_memory = config.buffer_memory.max(config.max_request_size);
     let producer = target.producer(config).await;
     let copy = Copy {
         producer: producer.map_err(|error| refused(error, Some(&args.to)))?,
         to: args.to.clone(),
-        same_partitions,
+        same_partitions: from.partitions.len() == to.partitions.len(),
         copied: Arc::default(),
     };
     let copied = Arc::clone(&copy.copied);
@@ -77,20 +81,24 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
 }
 
 /// Creates the target topic if it does not exist, with the partitions and settings of the source. Returns
-/// whether both topics have the same number of partitions.
-async fn prepare_target(source: &Client, target: &Client, args: &CopyArgs) -> Result<bool, CliError> {
+/// the descriptions of the source and of the target.
+async fn prepare_target(
+    source: &Client,
+    target: &Client,
+    args: &CopyArgs,
+) -> Result<(proto::Topic, proto::Topic), CliError> {
     let described = source.admin().describe_topics(std::slice::from_ref(&args.from)).await;
     let described = described.map_err(|error| refused(error, Some(&args.from)))?;
-    let Some(from) = described.first() else {
+    let Some(from) = described.into_iter().next() else {
         return Err(CliError::failed(format_args!("topic {} does not exist", args.from)));
     };
     let known = match target.admin().describe_topics(std::slice::from_ref(&args.to)).await {
-        Ok(known) => known.first().map(|topic| topic.partitions.len()),
+        Ok(known) => known.into_iter().next(),
         Err(error) if error.code() == Some(ErrorCode::UnknownTopic) => None,
         Err(error) => return Err(refused(error, Some(&args.to))),
     };
-    if let Some(partitions) = known {
-        return Ok(partitions == from.partitions.len());
+    if let Some(to) = known {
+        return Ok((from, to));
     }
     let topic = NewTopic {
         name: args.to.clone(),
@@ -99,20 +107,20 @@ async fn prepare_target(source: &Client, target: &Client, args: &CopyArgs) -> Re
         configs: from.configs.clone().into_iter().collect(),
     };
     let admin = target.admin();
-    change(&admin, admin.create_topic(topic), |error| refused(error, Some(&args.to))).await?;
-    Ok(true)
+    let to = change(&admin, admin.create_topic(topic), |error| refused(error, Some(&args.to))).await?;
+    Ok((from, to))
 }
 
 async fn cluster_id(client: &Client) -> Result<String, CliError> {
     Ok(client.admin().describe_cluster().await.map_err(|error| refused(error, None))?.cluster_id)
 }
 
-/// The largest batch that the topic accepts.
-async fn max_message_bytes(client: &Client, topic: &str) -> Result<usize, CliError> {
-    let configs =
-        client.admin().describe_configs(topic).await.map_err(|error| refused(error, Some(topic)))?;
-    let limit = configs.iter().find(|config| config.name == "max.message.bytes");
-    Ok(limit.and_then(|limit| limit.value.parse().ok()).unwrap_or_default())
+/// The largest batch that the topic accepts. Asking for the topic's settings would need a further permission.
+async fn max_message_bytes(client: &Client, topic: &proto::Topic) -> Result<usize, CliError> {
+    const SETTING: &str = "max.message.bytes";
+    let defaults = client.admin().describe_configs("").await.map_err(|error| refused(error, None))?;
+    let default = defaults.iter().find(|config| config.name == SETTING).map(|config| &config.value);
+    Ok(topic.configs.get(SETTING).or(default).and_then(|limit| limit.parse().ok()).unwrap_or_default())
 }
 
 async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(), CliError> {

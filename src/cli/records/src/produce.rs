@@ -21,11 +21,13 @@ use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::leader::warn_without_leader;
+use thalweg_cli_common::permissions;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
 use thalweg_client::{
     Client, Delay, DeliveryError, Header, Offset, Producer, ProducerConfig, Transaction, TransactionError,
 };
 use thalweg_core::ErrorCode;
+use thalweg_core::access::Operation;
 use tokio::sync::mpsc;
 
 /// Runs `thalweg produce`.
@@ -50,7 +52,9 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
     let left = config.delivery_timeout.saturating_sub(config.linger);
     let config = ProducerConfig { request_timeout: config.request_timeout.min(left), ..config };
     // Report a missing topic before parsing any input.
-    let metadata = client.metadata(&args.topic).await.map_err(|error| refused(error, Some(&args.topic)))?;
+    let metadata = permissions::metadata_for(&client, Operation::Write, &args.topic)
+        .await
+        .map_err(|error| refused(error, Some(&args.topic)))?;
     let sending = Sending {
         args: &args,
         headers: headers(&args),

@@ -29,8 +29,15 @@ impl Admin {
     /// Describes a queue: its settings, its workers, and the records in each state. Fails with `UNKNOWN_GROUP` if it
     /// does not exist.
     pub async fn describe_queue(&self, id: &str) -> Result<proto::DescribeQueueResponse, ClientError> {
-        let request = &proto::DescribeQueueRequest { group_id: id.to_owned() };
+        let request = &proto::DescribeQueueRequest { group_id: id.to_owned(), settings_only: false };
         self.client.call(|channel| async move { queues(channel).describe_queue(request.clone()).await }).await
+    }
+
+    /// Returns all settings of a queue. The permission `describe-configs` on its group is enough.
+    pub async fn describe_queue_settings(&self, id: &str) -> Result<Vec<proto::QueueSetting>, ClientError> {
+        let request = &proto::DescribeQueueRequest { group_id: id.to_owned(), settings_only: true };
+        let describe = |channel| async move { queues(channel).describe_queue(request.clone()).await };
+        Ok(self.client.call(describe).await?.settings)
     }
 
     /// Sets settings of a queue, resets those in `unset`, and creates the queue if necessary. Returns all settings.

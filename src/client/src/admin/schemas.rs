@@ -39,6 +39,8 @@ calls! {
     describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
     /// Changes the settings of a subject, or of the registry.
     configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse;
+    /// Tells how full the registry is, and which subjects take the most room.
+    describe_registry(DescribeRegistryRequest) -> DescribeRegistryResponse;
     /// Turns the first records of a request into JSON. For any number, see [`thalweg_proto::schema_calls`].
     decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse;
     /// Encodes the first texts of a request with a subject's schema.

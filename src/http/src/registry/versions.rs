@@ -104,14 +104,7 @@ pub(super) async fn delete(
 ) -> Result<Vec<i32>, RegistryError> {
     let (mut version, permanent) = (version.map(number).transpose()?, call.flag("permanent"));
     if version == Some(-1) {
-        let request = v1::GetSchemaVersionRequest {
-            subject: subject.to_owned(),
-            include_deleted: true,
-            ..Default::default()
-        };
-        version = Some(
-            call.service.get_schema_version(request).await?.into_inner().version.unwrap_or_default().version,
-        );
+        version = Some(latest_number(call, subject).await?);
     }
     let request = v1::DeleteSchemaVersionsRequest { subject: subject.to_owned(), version, permanent };
     match call.service.delete_schema_versions(request).await.map_err(RegistryError::from) {
@@ -119,5 +112,19 @@ pub(super) async fn delete(
             Err(RegistryError::new(40407, message))
         }
         deleted => Ok(deleted?.into_inner().versions),
+    }
+}
+
+/// The number of a subject's latest version. It comes from the list, which needs no permission to read the schema.
+async fn latest_number(call: &mut Call, subject: &str) -> Result<i32, RegistryError> {
+    let request = v1::ListSchemaVersionsRequest {
+        subject: subject.to_owned(),
+        include_deleted: true,
+        latest_only: true,
+        ..Default::default()
+    };
+    match call.service.list_schema_versions(request).await?.into_inner().versions.first() {
+        Some(latest) => Ok(latest.version),
+        None => Err(RegistryError::new(40401, format!("there is no subject {subject:?}"))),
     }
 }

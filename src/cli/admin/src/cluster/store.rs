@@ -7,8 +7,10 @@ use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
-use thalweg_client::{Admin, proto};
+use thalweg_cli_common::permissions;
+use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 
 /// Lists or restores the topics of the object store, or claims the cluster's folder there.
 pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) -> Result<(), CliError> {
@@ -18,7 +20,10 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
         None => {
             let topics = list("").await?;
             match global.output {
-                OutputFormat::Text if topics.is_empty() => print_line("the object store has no topics"),
+                OutputFormat::Text if topics.is_empty() => {
+                    let visible = permissions::topic_qualifier(admin).await?;
+                    print_line(&format!("the object store has no topics{visible}"))
+                }
                 OutputFormat::Text => print_lines(listing(&topics)),
                 OutputFormat::Json => print_json(&topics.iter().map(topic_json).collect()),
             }
@@ -37,18 +42,27 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
             replication_factor,
             configs,
             without_schemas,
+            without_groups,
         }) => {
             if new_name.is_some() && topics.len() > 1 {
                 return Err(CliError::usage("--as needs a single topic"));
             }
+            if without_groups {
+                check_knows_without_groups(admin).await?;
+            }
             let stored = list(from_cluster.as_deref().unwrap_or_default()).await?;
+            let visible = permissions::topic_qualifier(admin).await?;
             if let Some(id) = from_cluster.filter(|_| stored.is_empty()) {
                 return Err(CliError::failed(format_args!(
-                    "the object store has no topics of a cluster with the id {id}"
+                    "the object store has no topics of a cluster with the id {id}{visible}"
                 ))
                 .with_hint("list the topics with the ids of their clusters: thalweg cluster store"));
             }
-            let chosen = topics.iter().map(|name| choose(&stored, name)).collect::<Result<Vec<_>, _>>()?;
+            let chosen =
+                topics.iter().map(|name| choose(&stored, name, visible)).collect::<Result<Vec<_>, _>>()?;
+            if chosen.len() > 1 {
+                require_topics(admin, &chosen).await?;
+            }
             let (mut restored, mut failure) = (Vec::new(), None);
             for proto::StoredTopic { cluster_id, topic_id, .. } in chosen.into_iter().cloned() {
                 let name = new_name.clone().unwrap_or_default();
@@ -60,28 +74,18 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                         replication_factor,
                         configs: configs.iter().cloned().collect(),
                         without_schemas,
+                        without_groups,
                     })
                     .await
                 {
                     Ok(answer) => restored.push(answer),
-                    Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-                        failure =
-                            Some(CliError::failed(error).with_hint("choose another name with --as NEW-NAME"));
+                    Err(error) => {
+                        failure = Some(restore_error(error));
+                        break;
                     }
-                    Err(error)
-                        if error
-                            .api_error()
-                            .is_some_and(|error| error.field.as_deref() == Some("without_schemas")) =>
-                    {
-                        let hint = "restore into a cluster without other schemas, or leave them out with --without-schemas";
-                        failure = Some(CliError::failed(error).with_hint(hint));
-                    }
-                    Err(error) => failure = Some(refused(error, None)),
-                }
-                if failure.is_some() {
-                    break;
                 }
             }
+            restored.iter().for_each(warn_of_skipped_subjects);
             match global.output {
                 OutputFormat::Text => print_lines(restored.iter().flat_map(report))?,
                 OutputFormat::Json => print_json(&restored.iter().map(restored_json).collect())?,
@@ -103,12 +107,79 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
     }
 }
 
-/// The only topic with this name or id.
-fn choose<'a>(stored: &'a [proto::StoredTopic], name: &str) -> Result<&'a proto::StoredTopic, CliError> {
+/// Checks the permissions on all topics before the first restore. Only the broker knows a topic's groups and subjects:
+/// it checks them before it restores that topic.
+async fn require_topics(admin: &Admin, topics: &[&proto::StoredTopic]) -> Result<(), CliError> {
+    for topic in topics {
+        for operation in [Operation::Read, Operation::Create, Operation::Write] {
+            permissions::require(admin, operation, Resource::topic(&topic.name)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails for an older broker, which would ignore `without_groups`. Exactly those brokers lack `DescribeRegistry`.
+async fn check_knows_without_groups(admin: &Admin) -> Result<(), CliError> {
+    match admin.describe_registry(&proto::DescribeRegistryRequest {}).await {
+        Err(ClientError::Transport(status)) if status.code() == tonic::Code::Unimplemented => {
+            Err(CliError::failed("the broker is too old for --without-groups")
+                .with_hint("upgrade all brokers"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn restore_error(error: ClientError) -> CliError {
+    let hint = match (error.code(), error.api_error().and_then(|error| error.field.as_deref())) {
+        (Some(ErrorCode::TopicAlreadyExists), _) => "choose another name with --as NEW-NAME",
+        (_, Some("without_groups")) => {
+            "ask for the permission, or leave the groups out with --without-groups"
+        }
+        (Some(ErrorCode::PermissionDenied), Some("without_schemas")) => {
+            "ask for the permission, or leave the schemas out with --without-schemas"
+        }
+        (_, Some("without_schemas")) => {
+            "restore into a cluster without other schemas, or leave them out with --without-schemas"
+        }
+        _ => return refused(error, None),
+    };
+    CliError::failed(error).with_hint(hint)
+}
+
+fn warn_of_skipped_subjects(topic: &proto::RestoreStoredTopicResponse) {
+    if !topic.skipped_registry_settings.is_empty() {
+        eprintln!(
+            "warning: the settings of the whole registry ({}) were not restored, because you may not change \
+             them; an administrator can set them with `thalweg schema configure`",
+            topic.skipped_registry_settings
+        );
+    }
+    if topic.skipped_subject_count > 0 {
+        eprintln!(
+            "warning: {} of the saved subjects were not restored with {}, because you may not change them",
+            topic.skipped_subject_count, topic.name
+        );
+    }
+}
+
+/// The only topic with this name or id. `visible` qualifies the message if the list may be filtered.
+fn choose<'a>(
+    stored: &'a [proto::StoredTopic],
+    name: &str,
+    visible: &str,
+) -> Result<&'a proto::StoredTopic, CliError> {
     match Vec::from_iter(stored.iter().filter(|topic| topic.name == name || topic.topic_id == name))[..] {
         [only] => Ok(only),
-        [] => Err(CliError::failed(format_args!("the object store has no topic {name}"))
-            .with_hint("list its topics: thalweg cluster store")),
+        [] => {
+            let hint = match visible {
+                "" => "list its topics: thalweg cluster store".to_owned(),
+                _ => format!(
+                    "a restore needs the right to read on topic {name:?}; list your topics: thalweg cluster store"
+                ),
+            };
+            Err(CliError::failed(format_args!("the object store has no topic {name}{visible}"))
+                .with_hint(hint))
+        }
         ref several => {
             Err(CliError::failed(format_args!("the object store has {} topics called {name}", several.len()))
                 .with_hint("name one by its id or with --from-cluster; `thalweg cluster store` lists them"))
@@ -212,6 +283,8 @@ fn restored_json(topic: &proto::RestoreStoredTopicResponse) -> Value {
         "saved_at_ms": topic.saved_at_ms,
         "is_folder_shared": topic.is_folder_shared,
         "schema_count": topic.schema_count,
+        "skipped_subject_count": topic.skipped_subject_count,
+        "skipped_registry_settings": topic.skipped_registry_settings,
         "partitions": topic.partitions.iter().map(partition).collect::<Value>(),
         "groups": topic.groups.iter().map(group).collect::<Value>(),
     })

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
+use thalweg_core::access::Operation;
 use thalweg_core::group::MemberEpoch;
 
 /// Prints groups. Each group has its own call, so that an unknown group does not hide the others.
@@ -22,7 +24,15 @@ pub async fn run(global: &Global, admin: &Admin, groups: &[String]) -> Result<()
     if !described.is_empty() {
         print(global, &described)?;
     }
+    if described.iter().any(seems_to_lack_partitions) {
+        permissions::note_hidden_topics(admin, Operation::Describe).await;
+    }
     failed.map_or(Ok(()), Err)
+}
+
+/// Whether the group or one of its members is shown without partitions.
+fn seems_to_lack_partitions(group: &proto::GroupDescription) -> bool {
+    group.partitions.is_empty() || group.members.iter().any(|member| is_idle(group, member))
 }
 
 fn print(global: &Global, described: &[proto::GroupDescription]) -> Result<(), CliError> {

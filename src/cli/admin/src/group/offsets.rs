@@ -6,10 +6,12 @@ use thalweg_cli_args::{ResetArgs, TopicChoice};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::proto::reset_offsets_request::To;
 use thalweg_client::{Admin, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 
 /// Changes committed offsets, or shows the new offsets with a dry run.
 pub async fn reset(
@@ -31,6 +33,9 @@ pub async fn reset(
         _ => request_error(error, Some(&args.group)),
     })?;
     results.iter().for_each(note_open_transaction);
+    if args.topics.is_empty() {
+        permissions::note_hidden_topics(admin, Operation::Read).await;
+    }
     match global.output {
         OutputFormat::Text => {
             print_lines(rows(&results, execute))?;
@@ -119,8 +124,18 @@ pub async fn delete(
     group: &str,
     topics: &[TopicChoice],
 ) -> Result<(), CliError> {
+    // The response leaves out the topics that the caller may not describe, although their offsets are deleted.
+    let mut hidden = Vec::new();
+    for TopicChoice { topic, .. } in topics {
+        if !permissions::may(admin, Operation::Describe, Resource::topic(topic)).await? {
+            hidden.push(topic);
+        }
+    }
     let results = admin.delete_offsets(group, chosen(topics)).await;
     let results = results.map_err(|error| request_error(error, Some(group)))?;
+    for topic in &hidden {
+        eprintln!("note: you may not describe topic {topic}, so its deleted offsets are not listed");
+    }
     match global.output {
         OutputFormat::Text => {
             for result in results.iter().filter(|result| result.error.is_none()) {
@@ -129,7 +144,7 @@ pub async fn delete(
                     result.topic, result.partition
                 ))?;
             }
-            if results.is_empty() {
+            if results.is_empty() && hidden.is_empty() {
                 print_line(&format!("{group} has no committed offsets there"))?;
             }
         }

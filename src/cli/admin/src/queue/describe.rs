@@ -6,8 +6,10 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::Operation;
 use thalweg_core::group::OFFSETS_TOPIC;
 
 /// How many queues of a list are described at the same time.
@@ -19,6 +21,7 @@ pub async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
     let calls = Vec::from_iter(listed.groups.iter().map(|queue| admin.describe_queue(&queue.group_id)));
     let mut described = stream::iter(calls).buffered(QUEUES_AT_ONCE);
     let (mut rows, mut objects) = (vec![header(&["QUEUE", "TOPICS", "WORKERS"])], Vec::new());
+    let mut lacks_topics = false;
     while let Some(queue) = described.next().await {
         let queue = match queue {
             // It was deleted a moment ago.
@@ -27,6 +30,7 @@ pub async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
         };
         let mut topics = Vec::from_iter(queue.partitions.iter().map(|one| one.topic.as_str()));
         topics.dedup();
+        lacks_topics |= topics.is_empty();
         let sum = proto::QueuePartition::sum(&queue.partitions);
         rows.push(row(vec![queue.group_id.clone(), topics.join(","), queue.workers.len().to_string()], &sum));
         objects.push(with_counts(
@@ -41,11 +45,17 @@ pub async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
         OutputFormat::Text => print_lines(table(&rows)),
         OutputFormat::Json => print_json(&Value::Array(objects)),
     }?;
+    if lacks_topics {
+        permissions::note_hidden_topics(admin, Operation::Describe).await;
+    }
     CliError::check_shards(OFFSETS_TOPIC, &listed.missing_shards)
 }
 
 pub async fn describe(global: &Global, admin: &Admin, name: &str) -> Result<(), CliError> {
     let queue = admin.describe_queue(name).await.map_err(|error| queue_error(error, name))?;
+    if queue.partitions.is_empty() {
+        permissions::note_hidden_topics(admin, Operation::Describe).await;
+    }
     let sum = proto::QueuePartition::sum(&queue.partitions);
     if global.output == OutputFormat::Json {
         let partition = |one: &proto::QueuePartition| {

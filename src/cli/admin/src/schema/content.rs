@@ -115,6 +115,11 @@ impl Version {
         (&self.subject, self.version)
     }
 
+    /// The keys of the versions that this one references.
+    pub(super) fn used_keys(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.references.iter().flatten().map(|used| (used.subject.as_str(), used.version))
+    }
+
     /// Whether the other version has this id and text.
     pub(super) fn is_same(&self, other: &Version) -> bool {
         (self.id, &self.schema) == (other.id, &other.schema)

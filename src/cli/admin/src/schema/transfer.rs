@@ -1,30 +1,36 @@
 //! `thalweg schema export` and `import`: copy a whole registry, with its ids.
 
 use super::content::{Content, Settings, Version};
+use super::import_plan::{ImportPlan, REGISTRY};
 use super::rest::Rest;
 use super::{Output, file};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::path::Path;
 use thalweg_cli_args::schemas::{self, TransferArgs};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::hints::schema_error;
 use thalweg_cli_common::output::print_json;
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
+use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 
 /// The most MiB of a file.
 const FILE_MIB: u64 = 1024;
 /// How many subjects' settings are read at the same time.
 const AT_ONCE: usize = 64;
+/// The mode in which new versions bring their own ids.
+const IMPORT: &str = "IMPORT";
 
 /// Prints the content of the registry.
 pub(super) async fn print(admin: Admin) -> Result<(), CliError> {
-    print_json(&json!(Registry::Own(admin).read().await?.if_complete()?))
+    print_json(&json!(exported(admin).await?))
 }
 
 pub(super) async fn export(admin: Admin, args: &TransferArgs) -> Output {
-    let (other, content) = (Rest::of(args)?, Registry::Own(admin).read().await?.if_complete()?);
+    let (other, content) = (Rest::of(args)?, exported(admin).await?);
     if let Some(other) = other {
         return Registry::Other(other).write(&content).await;
     }
@@ -32,6 +38,14 @@ pub(super) async fn export(admin: Admin, args: &TransferArgs) -> Output {
     std::fs::write(&args.place, format!("{:#}\n", json!(content))).map_err(unwritable)?;
     let count = content.versions.len();
     Ok((vec![format!("wrote {count} versions to {}", args.place)], json!({"versions": count})))
+}
+
+/// Reads this cluster's registry for an export.
+async fn exported(admin: Admin) -> Result<Content, CliError> {
+    if !permissions::may(&admin, Operation::Read, Resource::ALL_SUBJECTS).await? {
+        eprintln!("warning: you may not read all subjects; the export has only those that you may read");
+    }
+    Registry::Own(admin).read().await?.if_complete()
 }
 
 pub(super) async fn import(admin: Admin, args: &TransferArgs) -> Output {
@@ -53,41 +67,51 @@ enum Registry {
 impl Registry {
     /// Adds what the registry lacks of `content`, and deletes what is deleted there.
     async fn write(&self, content: &Content) -> Output {
-        let present = self.read().await?;
-        let by_key: HashMap<_, _> = present.versions.iter().map(|one| (one.key(), one)).collect();
-        let is_deleted_here = |version: &Version| {
-            by_key.get(&version.key()).filter(|own| own.is_same(version)).map(|own| own.deleted)
-        };
-        let all = content.in_order();
-        let added = Vec::from_iter(
-            all.iter()
-                .filter(|one| is_deleted_here(one).is_none_or(|is_deleted| is_deleted && !one.deleted))
-                .copied(),
-        );
-        // A version is deleted before those that it uses.
-        let deleted = Vec::from_iter(
-            all.iter().rev().filter(|one| one.deleted && is_deleted_here(one) != Some(true)).copied(),
-        );
-        if !added.is_empty() || !deleted.is_empty() {
-            // In this mode, no new schema takes an id that is still to come.
-            let before = self.replace_mode("IMPORT").await?;
-            let written = self.write_versions(&added, &deleted).await;
-            let restored = self.replace_mode(&before).await;
-            written.and(restored)?;
-            if before == "IMPORT" {
-                eprintln!("warning: the registry was in the mode import, and stays in it");
-            }
+        let mut plan = ImportPlan::new(content, &self.read().await?);
+        if let Registry::Own(admin) = self {
+            plan.authorize(admin).await?;
         }
-        for (subject, settings) in
-            content.settings.iter().filter(|(subject, one)| present.settings.get(*subject) != Some(one))
-        {
+        self.write_locked(&plan).await?;
+        for (subject, settings) in &plan.settings {
             self.configure(subject, settings).await?;
         }
-        let (added, deleted, unchanged) = (added.len(), deleted.len(), all.len() - added.len());
+        let (all, added, deleted) = (content.versions.len(), plan.added.len(), plan.deleted.len());
+        let unchanged = all - added;
         let line = format!(
             "copied {added} versions, and marked {deleted} as deleted; {unchanged} were there already"
         );
-        Ok((vec![line], json!({"versions": all.len(), "copied": added, "deleted": deleted})))
+        Ok((vec![line], json!({"versions": all, "copied": added, "deleted": deleted})))
+    }
+
+    /// Writes the versions in the mode IMPORT. Puts each mode back afterwards, also after an error.
+    async fn write_locked(&self, plan: &ImportPlan<'_>) -> Result<(), CliError> {
+        let mut earlier_modes = Vec::new();
+        let write = async {
+            for subject in &plan.locked {
+                earlier_modes.push((*subject, self.replace_mode(subject, Some(IMPORT)).await?));
+            }
+            self.write_versions(&plan.added, &plan.deleted).await
+        };
+        let mut result = write.await;
+        for (subject, mode) in earlier_modes {
+            let (name, argument) = match subject {
+                REGISTRY => ("the registry".to_owned(), String::new()),
+                _ => (format!("subject {subject:?}"), format!(" {subject:?}")),
+            };
+            let remedy = match self {
+                Registry::Own(_) => {
+                    format!("; end that with: thalweg schema configure{argument} --unset mode")
+                }
+                Registry::Other(_) => String::new(),
+            };
+            if mode.as_deref() == Some(IMPORT) {
+                eprintln!("warning: {name} was in the mode import, and stays in it{remedy}");
+            } else if let Err(error) = self.replace_mode(subject, mode.as_deref()).await {
+                eprintln!("warning: {name} may still be in the mode import{remedy}");
+                result = result.and(Err(error));
+            }
+        }
+        result
     }
 
     async fn write_versions(&self, added: &[&Version], deleted: &[&Version]) -> Result<(), CliError> {
@@ -148,29 +172,28 @@ impl Registry {
         };
         content.settings = stream::iter(subjects).map(describe).buffered(AT_ONCE).try_collect().await?;
         content.settings.retain(|_, settings| *settings != Settings::default());
+        add_referenced(admin, &mut content.versions).await?;
         Ok(content)
     }
 
-    /// Sets the mode of the registry, and returns the one before.
-    async fn replace_mode(&self, mode: &str) -> Result<String, CliError> {
+    /// Sets or removes the own mode of a subject or of the registry, and returns the one before.
+    async fn replace_mode(&self, subject: &str, mode: Option<&str>) -> Result<Option<String>, CliError> {
         let admin = match self {
             Registry::Own(admin) => admin,
-            Registry::Other(other) => return other.replace_mode(mode).await,
+            // Another registry is always locked as a whole.
+            Registry::Other(other) => return other.replace_mode(mode.unwrap_or("READWRITE")).await.map(Some),
         };
-        let set = proto::SubjectSettings {
-            mode: schemas::mode(mode).map_err(CliError::failed)?.into(),
-            ..Default::default()
+        let mode = mode.map(schemas::mode).transpose().map_err(CliError::failed)?;
+        let request = proto::ConfigureSubjectRequest {
+            subject: subject.to_owned(),
+            set: mode.map(|mode| proto::SubjectSettings { mode: mode.into(), ..Default::default() }),
+            unset: vec!["mode".to_owned()],
+            force: true,
+            begin_empty: false,
         };
-        let request = proto::ConfigureSubjectRequest { set: Some(set), force: true, ..Default::default() };
-        let before =
-            admin.configure_subject(&request).await.map_err(schema_error)?.before.unwrap_or_default();
-        Ok(before
-            .effective
-            .unwrap_or_default()
-            .mode()
-            .as_str_name()
-            .trim_start_matches("SUBJECT_MODE_")
-            .to_owned())
+        let before = admin.configure_subject(&request).await.map_err(schema_error)?.before;
+        let own = before.and_then(|before| before.own).filter(|own| own.mode != 0);
+        Ok(own.map(|own| own.mode().as_str_name().trim_start_matches("SUBJECT_MODE_").to_owned()))
     }
 
     async fn configure(&self, subject: &str, settings: &Settings) -> Result<(), CliError> {
@@ -194,4 +217,37 @@ impl Registry {
         };
         admin.configure_subject(&request).await.map(drop).map_err(schema_error)
     }
+}
+
+/// Adds the versions that the caller may read only because a readable schema references them. Lists leave them out.
+async fn add_referenced(admin: &Admin, versions: &mut Vec<Version>) -> Result<(), CliError> {
+    let owned = |(subject, number): (&str, i32)| (subject.to_owned(), number);
+    let mut seen = BTreeSet::from_iter(versions.iter().map(Version::key).map(owned));
+    let mut wanted = Vec::from_iter(versions.iter().flat_map(Version::used_keys).map(owned));
+    while let Some((subject, number)) = wanted.pop() {
+        if !seen.insert((subject.clone(), number)) {
+            continue;
+        }
+        let request = proto::GetSchemaVersionRequest {
+            subject,
+            version: Some(number),
+            include_deleted: true,
+            ..Default::default()
+        };
+        let found = match admin.get_schema_version(&request).await {
+            // An export reports the missing version, and an import may not need it.
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::PermissionDenied | ErrorCode::UnknownSubject | ErrorCode::UnknownSchema)
+                ) =>
+            {
+                continue;
+            }
+            found => Version::from(found.map_err(schema_error)?.version.unwrap_or_default()),
+        };
+        wanted.extend(found.used_keys().map(owned));
+        versions.push(found);
+    }
+    Ok(())
 }

@@ -8,8 +8,10 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{comma, print_json, print_line, print_lines};
+use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 
 /// How often moves are checked while waiting.
 const POLL: Duration = Duration::from_millis(500);
@@ -46,6 +48,9 @@ pub async fn reassign(global: &Global, admin: &Admin, asked: Reassign) -> Result
             };
         }
     };
+    // The command lists the moves after it has started them.
+    permissions::require(admin, Operation::Operate, Resource::CLUSTER).await?;
+    permissions::require(admin, Operation::Describe, Resource::CLUSTER).await?;
     let chosen = match (partitions.is_empty(), cancel) {
         (false, _) => partitions,
         (true, false) => all_partitions(admin, &topic).await?,

@@ -6,8 +6,10 @@ use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, Start};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::{ErrorCode, Offset, PartitionId};
 
 /// The most partitions in one call for their producers.
@@ -17,6 +19,7 @@ const MAX_DESCRIBED: usize = 1_000;
 pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), CliError> {
     let name = args.name.as_str();
     let refuse = |error| refused(error, Some(name));
+    permissions::require(admin, Operation::Delete, Resource::topic(name)).await?;
     let mut partitions = args.partitions;
     if partitions.is_empty() {
         let topics = admin.describe_topics(&[name.to_owned()]).await.map_err(refuse)?;
@@ -48,7 +51,8 @@ pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), C
         };
         cuts.push((partition, before));
     }
-    if !args.force {
+    // Only readers may ask for the open transactions. For other callers, each leader checks its own partition.
+    if !args.force && permissions::may(admin, Operation::Read, Resource::topic(name)).await? {
         check_transactions(admin, name, &cuts).await?;
     }
     let mut trimmed = Vec::new();
@@ -80,7 +84,7 @@ async fn check_transactions(
 ) -> Result<(), CliError> {
     for cuts in cuts.chunks(MAX_DESCRIBED) {
         let all: Vec<_> = cuts.iter().map(|(partition, _)| (name.to_owned(), *partition)).collect();
-        // The caller may lack the right to ask. Then only the leaders check.
+        // If the call fails, only the leaders check.
         let described = admin.describe_producers(&all, true).await.unwrap_or_default();
         for (known, (at, before)) in described.iter().zip(cuts) {
             let open = known.producers.iter().filter_map(|producer| producer.transaction_first_offset).min();

@@ -9,8 +9,10 @@ use thalweg_cli_args::TopicChoice;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_lines, table};
+use thalweg_cli_common::permissions::{self, ALL_TRANSACTIONAL_IDS};
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ApiError, Client, proto};
+use thalweg_core::access::Operation;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::{PartitionId, Timestamp};
 
@@ -61,7 +63,7 @@ pub async fn list(
 ) -> Result<(), CliError> {
     let mut partitions = Vec::new();
     for choice in topics {
-        let metadata = client.metadata(&choice.topic).await;
+        let metadata = permissions::metadata_for(client, Operation::Read, &choice.topic).await;
         let metadata =
             metadata.map_err(|error| thalweg_cli_common::connect::refused(error, Some(&choice.topic)))?;
         let exists = |wanted: &i32| metadata.partitions.iter().any(|known| known.partition.get() == *wanted);
@@ -98,6 +100,10 @@ pub async fn owner(
     let same = open.into_iter().find(|one| {
         (one.producer.producer_id, one.first_offset) == (transaction.producer_id, transaction.first_offset)
     });
+    if same.as_ref().is_some_and(|one| one.owner.is_none()) {
+        let sees_all = permissions::require(admin, Operation::Describe, ALL_TRANSACTIONAL_IDS).await;
+        sees_all.map_err(|error| error.with_detail(", so it is not known whether the transaction hangs"))?;
+    }
     same.map_or(Ok(None), Open::into_owner)
 }
 
@@ -151,8 +157,9 @@ async fn find(
     gaps.extend(
         missing_shards.iter().map(|shard| format!("no coordinator serves {TRANSACTIONS_TOPIC}-{shard}")),
     );
+    let sees_all = permissions::may(admin, Operation::Describe, ALL_TRANSACTIONAL_IDS).await?;
     // A broker of an older version cuts the list without saying so.
-    let is_complete = listed.len() < MAX_LISTED && missing_shards.is_empty();
+    let is_complete = sees_all && listed.len() < MAX_LISTED && missing_shards.is_empty();
     open.iter_mut().for_each(|one| one.hangs = is_complete && one.owner.is_none());
     Ok(open)
 }

@@ -4,6 +4,7 @@
 mod beside;
 
 use super::report::CpuMeter;
+use super::require_temporary;
 use beside::{BesideData, Latencies, P99};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
@@ -14,6 +15,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, NewTopic};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_runtime::config::HostPort;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -41,6 +43,9 @@ pub async fn run(global: &Global, args: &ScaleBench) -> Result<(), CliError> {
     let admin = client.admin();
     let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     let prefix = format!("bench-scale-{}", since_epoch.as_micros());
+    for operation in [Operation::Write, Operation::Read] {
+        require_temporary(&client, operation, Resource::topic(&prefix)).await?;
+    }
     let empty = resident_bytes(&admin).await?;
     let mut steps: Vec<Step> = Vec::new();
     let mut names: Vec<String> = Vec::new();

@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
-use thalweg_client::{Admin, ChunkRecords, proto};
+use thalweg_client::{Admin, ChunkRecords, ClientError, proto};
 use thalweg_proto::schema_calls::decode_records;
 use tokio::runtime::Handle;
 
 /// The most records that are decoded ahead of their printing, and the bytes after which no more are.
 const AHEAD: (usize, usize) = (1_000, 1 << 20);
+/// How often a call is repeated after the client's time limit has passed.
+const RETRIES: usize = 9;
 
 /// Yields the JSON of a chunk's records, in their order.
 pub struct Decoder<'a> {
@@ -38,11 +40,24 @@ impl<'a> Decoder<'a> {
                 bytes += key.iter().chain(&value).map(Bytes::len).sum::<usize>();
                 ahead.push(proto::Record { key, value, headers: headers.collect(), ..Default::default() });
             }
-            let decoding =
-                decode_records(&ahead, |request| async move { admin.decode_records(&request).await });
+            let decoding = decode_records(&ahead, |request| decode_with_retries(admin, request));
             self.decoded =
                 Handle::current().block_on(decoding).map_err(|error| refused(error, None))?.into_iter();
         }
         Ok(self.decoded.next())
     }
+}
+
+/// With a low byte quota, the records that were fetched ahead can delay this call beyond the client's time limit.
+async fn decode_with_retries(
+    admin: &Admin,
+    request: proto::DecodeRecordsRequest,
+) -> Result<proto::DecodeRecordsResponse, ClientError> {
+    for _ in 0..RETRIES {
+        match admin.decode_records(&request).await {
+            Err(error) if error.retriable() => eprintln!("warning: still waiting to decode records: {error}"),
+            result => return result,
+        }
+    }
+    admin.decode_records(&request).await
 }

@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 use thalweg_cli_args::records::{ConsumeArgs, ResetTo};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::output::check_reader;
+use thalweg_cli_common::permissions;
 use thalweg_client::{
     Chunk, Client, CommitError, Consumer, ConsumerConfig, ConsumerError, OffsetAndMetadata, OffsetReset,
-    Rebalance, RebalanceListener, proto,
+    Rebalance, RebalanceListener,
 };
-use thalweg_core::access::{Operation, ResourceType};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
 use tokio::task::yield_now;
 
 /// Time limit of the last commit, and then of leaving the group.
@@ -340,15 +340,9 @@ impl Warnings {
 async fn explain_idling(client: &Client, topics: &[String]) {
     let admin = client.admin();
     for topic in topics {
-        let check = admin.check_access(proto::CheckAccessRequest {
-            principal: String::new(),
-            operation: operation_to_proto(Operation::Read).into(),
-            resource_type: resource_type_to_proto(ResourceType::Topic).into(),
-            resource_name: topic.clone(),
-        });
-        // Without access control, the question is refused.
-        let Ok(Ok(answer)) = tokio::time::timeout(WARN_AFTER, check).await else { break };
-        if !answer.allowed {
+        let check = permissions::may(&admin, Operation::Read, Resource::topic(topic));
+        let Ok(Ok(may_read)) = tokio::time::timeout(WARN_AFTER, check).await else { break };
+        if !may_read {
             eprintln!("warning: this member has no right to read topic {topic}; it waits until it has");
             return;
         }

@@ -9,6 +9,7 @@ use thalweg_cli_args::records::{ConsumeArgs, IsolationArg};
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::output::check_reader;
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Chunk, Client, PartitionReader, ReadError, ReaderConfig, Start, TopicChange};
 use thalweg_core::topic_changes::Skipped;
@@ -47,7 +48,8 @@ impl Reader {
             Some(pattern) => {
                 let topics = pattern.find_new(client).await?;
                 if topics.is_empty() {
-                    eprintln!("no topic matches the pattern");
+                    let visible = permissions::topic_qualifier(&client.admin()).await?;
+                    eprintln!("no topic{visible} matches the pattern");
                 }
                 topics
             }

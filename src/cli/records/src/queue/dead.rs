@@ -11,13 +11,15 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_client::{
     Admin, Client, Header, Job, JobError, Producer, ProducerConfig, ProducerRecord, Start, WorkerConfig,
     proto,
 };
-use thalweg_core::PartitionId;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::queue::DEAD_LETTER_HEADER;
 use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
+use thalweg_core::{PartitionId, TopicName};
 
 /// How many dead letters are written back at the same time. One, so that they keep their order.
 const LETTERS_AT_ONCE: usize = 1;
@@ -41,6 +43,9 @@ pub async fn list(
         if !page.has_more {
             break;
         }
+    }
+    if ranges.is_empty() && request.topic.is_empty() {
+        permissions::note_hidden_topics(admin, Operation::Read).await;
     }
     if global.output == OutputFormat::Json {
         return print_json(&Value::from_iter(ranges.iter().map(|one| {
@@ -108,6 +113,9 @@ async fn deliver_again(admin: &Admin, args: &RetryArgs) -> Result<i64, CliError>
         records +=
             admin.retry_dead_records(&request).await.map_err(|error| queue_error(error, &args.queue))?;
     }
+    if records == 0 && topic.is_empty() {
+        permissions::note_hidden_topics(admin, Operation::Read).await;
+    }
     Ok(records)
 }
 
@@ -123,6 +131,7 @@ async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
                 .with_hint("leave out --from-dead-letter-topic")
         })?
         .value;
+    permissions::require(&admin, Operation::Read, Resource::topic(&topic)).await?;
     let producer = Arc::new(
         client.producer(ProducerConfig::default()).await.map_err(|error| queue_error(error, queue))?,
     );
@@ -135,6 +144,9 @@ async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
         ends.push(end.map_err(|error| refused(error, Some(&topic)))?.get());
     }
     let sources = Arc::new(BTreeSet::from_iter(described.partitions.into_iter().map(|one| one.topic)));
+    if ends.iter().any(|end| *end > 0) {
+        require_sources(&admin, queue, &sources).await?;
+    }
     let config = WorkerConfig::new(format!("{queue}.retry"), [topic]).concurrency(LETTERS_AT_ONCE);
     let (written, halt) = (Arc::new(AtomicI64::new(0)), Halt::default());
     let end_of = |partition: i32| ends.get(partition as usize).copied().unwrap_or(0);
@@ -142,11 +154,12 @@ async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
         let (is_new, sources) = (job.record.offset >= end_of(job.partition.get()), Arc::clone(&sources));
         let (producer, written, halt, queue) =
             (Arc::clone(&producer), Arc::clone(&written), halt.clone(), queue.to_owned());
+        let admin = admin.clone();
         async move {
             if is_new {
                 return Err(JobError::not_begun());
             }
-            let is_written = write_letter(&producer, &queue, &sources, &job)
+            let is_written = write_letter(&admin, &producer, &queue, &sources, &job)
                 .await
                 .map_err(|error| halt.stop(Err(error)))?;
             written.fetch_add(is_written.into(), Ordering::Relaxed);
@@ -160,8 +173,23 @@ async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
     Ok(written.load(Ordering::Relaxed))
 }
 
+/// Checks that the caller may write the topics of a queue. `sources` lacks those that the caller may not describe.
+async fn require_sources(admin: &Admin, queue: &str, sources: &BTreeSet<String>) -> Result<(), CliError> {
+    if sources.is_empty() && !permissions::may(admin, Operation::Describe, Resource::ALL_TOPICS).await? {
+        return Err(CliError::failed(format_args!(
+            "you may not write any topic that the queue {queue} reads"
+        ))
+        .with_hint("an administrator can allow it: thalweg acl add PRINCIPAL write TOPIC"));
+    }
+    for topic in sources {
+        permissions::require(admin, Operation::Write, Resource::topic(topic)).await?;
+    }
+    Ok(())
+}
+
 /// Returns `false` if the letter is of another group, lacks parts of its record, or names a topic that is not one of `sources`.
 async fn write_letter(
+    admin: &Admin,
     producer: &Producer,
     queue: &str,
     sources: &BTreeSet<String>,
@@ -179,6 +207,14 @@ async fn write_letter(
         .ok()
     };
     let Some(topic) = origin("topic").filter(|_| origin("group") == Some(queue)) else { return Ok(false) };
+    // The topic may only be hidden from this caller, and a skipped letter is skipped for everyone.
+    let is_unlisted = !sources.contains(topic) && TopicName::new(topic).is_ok();
+    if is_unlisted && !permissions::may(admin, Operation::Describe, Resource::topic(topic)).await? {
+        for operation in [Operation::Write, Operation::Describe] {
+            let required = permissions::require(admin, operation, Resource::topic(topic)).await;
+            required.map_err(|error| error.with_detail(", which a dead letter names"))?;
+        }
+    }
     // Whoever may write to the dead-letter topic can name any topic.
     let foreign = (!sources.contains(topic)).then(|| format!("the queue does not read the topic {topic:?}"));
     if let Some(why) =

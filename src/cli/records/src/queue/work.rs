@@ -14,10 +14,12 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::check_reader;
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::{exit_on_second_signal, stop_signal};
 use thalweg_client::proto::QueuePartition;
 use thalweg_client::{Admin, Client, Job, JobError, Worker, WorkerConfig};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::Operation;
 use thalweg_json::fields_json;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -35,7 +37,7 @@ type Handling = BoxFuture<'static, Result<(), JobError>>;
 pub async fn run(global: &Global, client: &Client, args: WorkArgs) -> Result<(), CliError> {
     let (admin, halt, prints) = (client.admin(), Halt::default(), args.command.is_empty());
     for topic in &args.topics {
-        match client.metadata(topic).await {
+        match permissions::metadata_for(client, Operation::Read, topic).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopic) && !args.until_end => {
                 eprintln!("warning: topic {topic} does not exist; waiting for it");
             }

@@ -4,7 +4,7 @@ use super::super::report::{CpuMeter, Report};
 use super::super::unary::{Call, call_all, empty_calls};
 use super::super::{BenchTopic, Until};
 use super::subscribed_member::Member;
-use super::{Stub, connection, delete_groups, stubs, unique_name};
+use super::{Stub, connection, delete_groups, group_name, stubs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -42,7 +42,7 @@ async fn measure(
     while stubs.len() < args.connections {
         stubs.extend(self::stubs(global, 1)?);
     }
-    let name = unique_name("commits");
+    let name = group_name(client, "commits").await?;
     let groups: Vec<String> =
         (0..args.groups.unwrap_or(args.callers).max(1)).map(|index| format!("{name}-{index}")).collect();
     let made = AtomicUsize::new(0);

@@ -2,7 +2,7 @@
 
 use super::super::report::{CpuMeter, Report, Samples};
 use super::super::{BenchTopic, Until, fetch};
-use super::{delete_groups, unique_name};
+use super::{delete_groups, group_name};
 use std::time::{Duration, Instant};
 use thalweg_cli_args::bench::{ConsumerBench, FetchBench};
 use thalweg_cli_args::records::IsolationArg;
@@ -37,7 +37,7 @@ async fn measure(client: &Client, args: &ConsumerBench, topic: &BenchTopic) -> R
     fetch::measure(client, &bare, topic).await?;
     let bare = fetch::measure(client, &bare, topic).await?;
 
-    let group = unique_name("consumer");
+    let group = group_name(client, "consumer").await?;
     let mut config = ConsumerConfig::new(&group);
     config.offset_reset = OffsetReset::Earliest;
     let fresh = client.fresh().await.map_err(CliError::failed)?;

@@ -3,7 +3,7 @@
 use super::super::report::{CpuMeter, Report, Samples};
 use super::member::Member;
 use super::servers::ProcessMeter;
-use super::{create_topic, delete_groups, stubs, unique_name};
+use super::{create_topic, delete_groups, group_name, stubs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -46,7 +46,7 @@ async fn measure(
 ) -> Result<Report, CliError> {
     let admin = client.admin();
     let stubs = stubs(global, args.members)?;
-    let name = unique_name("heartbeats");
+    let name = group_name(client, "heartbeats").await?;
     let groups: Vec<String> = (0..args.groups).map(|index| format!("{name}-{index}")).collect();
     let shared = Arc::new(Shared {
         joined: AtomicU64::new(0),

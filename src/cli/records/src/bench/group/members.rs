@@ -2,7 +2,7 @@
 
 use super::super::report::{CpuMeter, Report, Samples};
 use super::member::{AssignmentChange, Member};
-use super::{create_topic, delete_groups, stubs, unique_name};
+use super::{create_topic, delete_groups, group_name, stubs};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ async fn measure(
 ) -> Result<Report, CliError> {
     let admin = client.admin();
     let stubs = stubs(global, args.members)?;
-    let (group, ownership) = (unique_name("members"), Shared::default());
+    let (group, ownership) = (group_name(client, "members").await?, Shared::default());
     let (leave, leaving) = watch::channel(None::<usize>);
     let partitions = args.partitions.unsigned_abs() as usize;
     let meter = CpuMeter::start(&admin).await?;

@@ -10,12 +10,14 @@ mod servers;
 mod subscribe;
 mod subscribed_member;
 
+use super::require_temporary;
 use thalweg_cli_args::bench::GroupBench;
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
 use thalweg_client::proto::group_service_client::GroupServiceClient;
 use thalweg_client::{Admin, Client};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_runtime::Dialer;
 use tonic::transport::Channel;
 
@@ -61,6 +63,13 @@ fn unique_name(what: &str) -> String {
     format!("bench-{what}-{}-{}", std::process::id(), since_epoch.as_micros())
 }
 
+/// Returns a unique name for a group. Fails unless the caller may join and delete that group.
+async fn group_name(client: &Client, what: &str) -> Result<String, CliError> {
+    let name = unique_name(what);
+    require_temporary(client, Operation::Read, Resource::group(&name)).await?;
+    Ok(name)
+}
+
 /// Deletes the groups of a benchmark.
 async fn delete_groups(admin: &Admin, groups: &[String]) -> Result<(), CliError> {
     for group in groups {
@@ -72,6 +81,7 @@ async fn delete_groups(admin: &Admin, groups: &[String]) -> Result<(), CliError>
 /// Creates a topic, and returns its name.
 async fn create_topic(client: &Client, partitions: i32, replication_factor: i32) -> Result<String, CliError> {
     let name = unique_name("group");
+    require_temporary(client, Operation::Read, Resource::topic(&name)).await?;
     let topic = thalweg_client::NewTopic {
         partitions: Some(partitions),
         replication_factor: Some(replication_factor),

@@ -1,7 +1,7 @@
 //! `bench group queue`: measures the SDK's workers, and compares them with a consumer of a group.
 
 use super::super::report::{CpuMeter, Report, Samples, Usage};
-use super::super::{BenchTopic, fetch};
+use super::super::{BenchTopic, fetch, require_temporary};
 use super::{delete_groups, unique_name};
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -14,6 +14,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_client::{
     Client, Consumer, ConsumerConfig, JobError, OffsetReset, ProducerConfig, ProducerRecord, WorkerConfig,
 };
+use thalweg_core::access::{Operation, Resource};
 use tokio::sync::mpsc;
 
 /// The records of a new topic if the command does not say.
@@ -29,8 +30,11 @@ pub async fn run(client: &Client, args: &ConsumerBench) -> Result<Report, CliErr
         return Err(CliError::usage("this benchmark writes to its own topic; set its size with --records"));
     }
     let common = Common { records: args.common.records.or(Some(DEFAULT_RECORDS)), ..args.common.clone() };
-    let topic = BenchTopic::open(client, &common).await?;
     let groups = ["consumer", "queue", "retries", "slow"].map(unique_name);
+    for group in &groups {
+        require_temporary(client, Operation::Read, Resource::group(group)).await?;
+    }
+    let topic = BenchTopic::open(client, &common).await?;
     let report = measure(client, &common, &topic, &groups).await;
     topic.close().await?;
     let deleted = delete_groups(&client.admin(), &groups).await;

@@ -3,7 +3,7 @@
 use super::super::fetch;
 use super::super::report::{CpuMeter, Report};
 use super::super::{BenchTopic, Until};
-use super::{delete_groups, stubs, unique_name};
+use super::{delete_groups, group_name, stubs};
 use std::time::{Duration, Instant};
 use thalweg_cli_args::bench::SubscribeBench;
 use thalweg_cli_common::error::CliError;
@@ -39,7 +39,7 @@ async fn measure(
         Some(records) => Until::Records(records.min(available)),
         None => args.common.until()?,
     };
-    let group = unique_name("subscribe");
+    let group = group_name(client, "subscribe").await?;
     let mut stub = stubs(global, 1)?.remove(0);
     let (commands, mut queue) = mpsc::channel(QUEUE);
     let send_command = async |command: Command| {
