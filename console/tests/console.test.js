@@ -102,7 +102,7 @@ test("a user with few rights does the same, and is told what is refused", () =>
     await sees(page, /You need the right .*delete/);
     for (const view of ["topics/salaries", "brokers", "transactions", "access"]) {
       await page.goto(`${secured.url}/#/${view}`);
-      await sees(page, view === "transactions" ? /No transaction is open|right/ : /right/);
+      await sees(page, view === "transactions" ? /no transactional id here that you may see/ : /right/);
       await audit(page);
     }
     await button(page, "Log out").click();

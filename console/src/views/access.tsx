@@ -13,9 +13,10 @@ import { Quotas } from "./quotas.js";
 import { KINDS, OPERATIONS, Rules, ruleText } from "./rules.js";
 import { Users } from "./users.js";
 
-function reason({ isSuperUser, rule }: CheckAccessResponse): string {
+function reason({ isSuperUser, rule, reason: text }: CheckAccessResponse): string {
   if (isSuperUser) return "It is a super user, so no rule applies.";
-  return rule ? `By this rule: ${ruleText(rule)}.` : "No rule allows it.";
+  if (rule) return `By this rule: ${ruleText(rule)}.`;
+  return text ? `${text.charAt(0).toUpperCase()}${text.slice(1)}.` : "No rule allows it.";
 }
 
 /** The question is in the URL, so that the answer can be shared. */

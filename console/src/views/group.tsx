@@ -11,6 +11,7 @@ import { keyOf, lagOf, lastCommit, observe, type Progress, topicsOf } from "../p
 import { Caller, onGroup } from "../rights.js";
 import { href } from "../route.js";
 import { Chart } from "../ui/chart.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Action, type Closable, Dialog, useActions } from "../ui/form.js";
 import { Ago, Banner, Bar, Card, Empty, Loaded, Name, None, Page, Stats, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
@@ -107,7 +108,7 @@ function Offsets({ group, onChanged }: { group: GroupDescription; onChanged: () 
       rows={rows}
       columns={columns}
       keyOf={keyOf}
-      empty={<Empty title="The group has no offsets." />}
+      empty={<FilteredEmpty by="TOPIC" title="The group has no offsets." />}
     />
   );
 }

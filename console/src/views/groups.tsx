@@ -7,6 +7,7 @@ import type { Tone } from "../health.js";
 import { useLoad } from "../load.js";
 import { lastCommit, totalLag } from "../progress.js";
 import { href, type Params } from "../route.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Ago, Badge, Banner, Empty, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 
@@ -86,7 +87,9 @@ export function GroupList({ topic = "", params }: { topic?: string; params: Para
     q || after ? (
       <Empty title="No group matches." />
     ) : (
-      <Empty title={topic ? "No group reads this topic." : "There is no group yet."}>{hint}</Empty>
+      <FilteredEmpty by="GROUP" title={topic ? "No group reads this topic." : "There is no group yet."}>
+        {hint}
+      </FilteredEmpty>
     );
   const missing = page.value?.missingShards.length;
   return (

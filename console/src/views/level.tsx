@@ -5,7 +5,7 @@ import { AccessOperation } from "../../gen/access_pb.js";
 import { Compatibility, type DescribeSubjectResponse, SubjectMode } from "../../gen/schema_pb.js";
 import { schemas } from "../api.js";
 import { useLoad } from "../load.js";
-import { onCluster, onSubject } from "../rights.js";
+import { onCluster, onSubject, useMay } from "../rights.js";
 import { levelName } from "../schema.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
 import { Badge } from "../ui/parts.js";
@@ -63,6 +63,10 @@ function LevelDialog({ subject, settings, onDone, close }: LevelProps): JSX.Elem
 /** The level with its meaning, an unusual mode, and the button that changes the level. An empty subject is the registry. */
 export function Level({ subject }: { subject: string }): JSX.Element | null {
   const { value: settings, reload } = useLoad(subject, (call) => schemas.describeSubject({ subject }, call));
+  // The level of the registry needs two rights. The button names the first one that is missing.
+  const alterCluster = onCluster(AccessOperation.ALTER);
+  const mayAlterCluster = useMay(alterCluster);
+  const needs = subject || mayAlterCluster ? onSubject(AccessOperation.ALTER_CONFIGS, subject || "*") : alterCluster;
   if (!settings?.effective) return null;
   const { compatibility, mode } = settings.effective;
   return (
@@ -81,7 +85,7 @@ export function Level({ subject }: { subject: string }): JSX.Element | null {
       <Action
         label="Change level"
         kind="small"
-        needs={subject ? onSubject(AccessOperation.ALTER_CONFIGS, subject) : onCluster(AccessOperation.ALTER)}
+        needs={needs}
         dialog={(close) => <LevelDialog subject={subject} settings={settings} onDone={reload} close={close} />}
       />
     </div>

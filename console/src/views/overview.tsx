@@ -9,6 +9,7 @@ import { useLoad } from "../load.js";
 import { describeRight, onCluster, useMay } from "../rights.js";
 import { href } from "../route.js";
 import { Chart } from "../ui/chart.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Sum } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import { type Rates, type Report, useClusterUsage } from "../usage.js";
@@ -123,10 +124,10 @@ export function Overview(): JSX.Element {
             ))}
             {first.value?.topics.length === 0 && (
               <Card title="Get started">
-                <Empty title="There is no topic yet.">
+                <FilteredEmpty by="TOPIC" title="There is no topic yet.">
                   <p>A topic stores records. Create one, and write a record to it.</p>
                   <CreateTopic />
-                </Empty>
+                </FilteredEmpty>
               </Card>
             )}
             <UsageGaps report={usage} />

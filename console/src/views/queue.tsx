@@ -12,6 +12,7 @@ import { explainQueue, type Totals, totalsOf } from "../queue.js";
 import { Caller, onGroup } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { Chart } from "../ui/chart.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Action, type Closable, Dialog } from "../ui/form.js";
 import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Tabs } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
@@ -93,7 +94,7 @@ function Partitions({ partitions }: { partitions: QueuePartition[] }): JSX.Eleme
       rows={partitions.toSorted((one, other) => Number(!!other.problem) - Number(!!one.problem))}
       columns={columns}
       keyOf={keyOf}
-      empty={<Empty title="The queue has no partitions." />}
+      empty={<FilteredEmpty by="TOPIC" title="The queue has no partitions." />}
     />
   );
 }

@@ -10,6 +10,7 @@ import { topicsOf } from "../progress.js";
 import { type Totals, totalsOf } from "../queue.js";
 import { onCluster, useMay } from "../rights.js";
 import { href, type Params } from "../route.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Badge, Banner, Empty, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 
@@ -80,9 +81,9 @@ function NoQueue({ topic }: { topic: string }): JSX.Element {
     );
   }
   return (
-    <Empty title={topic ? "No queue reads this topic." : "There is no queue yet."}>
+    <FilteredEmpty by="GROUP" title={topic ? "No queue reads this topic." : "There is no queue yet."}>
       A queue appears with its first worker: <code>thalweg queue work NAME {topic || "TOPIC"}</code>
-    </Empty>
+    </FilteredEmpty>
   );
 }
 

@@ -76,11 +76,19 @@ interface RuleProps extends Closable {
   onDone: () => void;
 }
 
+/** Fails if the user cannot remove a rule because it is about a right that the user lacks. */
+async function requireRightOf({ operation, resourceType, resourceName }: AccessRule): Promise<void> {
+  // The user can have all operations without having a rule for "all".
+  const checked = operation === AccessOperation.ALL ? AccessOperation.DESCRIBE : operation;
+  await access.checkAccess({ operation: checked, resourceType, resourceName, enforce: true });
+}
+
 /** Adds a rule, or replaces one. */
 function RuleDialog({ rule: old, onDone, close }: RuleProps): JSX.Element {
   const [values, setValues] = useState<Values>();
   const save = async (final: Values): Promise<string> => {
     const rule = ruleOf(final, old);
+    if (old) await requireRightOf(old);
     // In this order, a rule that denies has no gap.
     await access.addAccessRules({ rules: [rule] });
     if (old && ruleText(old) !== ruleText(rule)) {

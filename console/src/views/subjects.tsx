@@ -6,6 +6,7 @@ import { plural } from "../format.js";
 import { useLoad } from "../load.js";
 import { href, type Params, setParams } from "../route.js";
 import { formatName, listVersions, subjectHref } from "../schema.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Opener } from "../ui/form.js";
 import { Badge, Card, Empty, Loaded, Name, Page } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
@@ -48,7 +49,9 @@ export function Subjects({ params }: { params: Params }): JSX.Element {
     q || after ? (
       <Empty title="No subject matches." />
     ) : (
-      <Empty title="There is no subject yet.">Register a schema, or let a serializer do it.</Empty>
+      <FilteredEmpty by="SUBJECT" title="There is no subject yet.">
+        Register a schema, or let a serializer do it.
+      </FilteredEmpty>
     );
   // The right depends on the name, so the check in the dialog tells about it.
   const register = (

@@ -8,6 +8,7 @@ import { count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
 import { onTopic, useMay } from "../rights.js";
 import { href, type Params, setParams } from "../route.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { type Closable, Dialog, Field, Opener, parsePairs, type Values } from "../ui/form.js";
 import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
@@ -155,7 +156,9 @@ export function Topics({ params }: { params: Params }): JSX.Element {
     q || only || after ? (
       <Empty title="No topic matches." />
     ) : (
-      <Empty title="There is no topic yet.">Create one to store records.</Empty>
+      <FilteredEmpty by="TOPIC" title="There is no topic yet.">
+        Create one to store records.
+      </FilteredEmpty>
     );
   return (
     <Page title="Topics" actions={<CreateTopic />}>

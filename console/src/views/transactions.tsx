@@ -6,8 +6,9 @@ import { transactions } from "../api.js";
 import { count, duration, plural } from "../format.js";
 import { useLoad } from "../load.js";
 import { href } from "../route.js";
+import { FilteredEmpty } from "../ui/filtered.js";
 import { Action, type Closable, Dialog } from "../ui/form.js";
-import { Ago, Badge, Banner, Empty, Loaded, Name, Page } from "../ui/parts.js";
+import { Ago, Badge, Banner, Loaded, Name, Page } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 /** Only this many are described: the oldest. */
@@ -80,7 +81,9 @@ export function Transactions(): JSX.Element {
     return { listed, rows: described.filter((one) => STATES.has(one.state)) };
   });
   const empty = (
-    <Empty title="No transaction is open.">An open transaction holds back readers of committed records.</Empty>
+    <FilteredEmpty by="TRANSACTIONAL_ID" title="No transaction is open.">
+      An open transaction holds back readers of committed records.
+    </FilteredEmpty>
   );
   return (
     <Page title="Open transactions">
