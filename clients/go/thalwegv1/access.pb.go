@@ -2073,8 +2073,13 @@ type CheckAccessRequest struct {
 	Operation AccessOperation `protobuf:"varint,2,opt,name=operation,proto3,enum=thalweg.v1.AccessOperation" json:"operation,omitempty"`
 	// The kind of resource.
 	ResourceType ResourceType `protobuf:"varint,3,opt,name=resource_type,json=resourceType,proto3,enum=thalweg.v1.ResourceType" json:"resource_type,omitempty"`
-	// The name of the resource. Empty for the cluster. The resource need not exist.
-	ResourceName  string `protobuf:"bytes,4,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
+	// The name of the resource. Empty for the cluster. The resource need not exist. `*` asks about all resources of
+	// the kind, so one rule that denies the operation for any name decides.
+	ResourceName string `protobuf:"bytes,4,opt,name=resource_name,json=resourceName,proto3" json:"resource_name,omitempty"`
+	// Treat the check as an attempt of the caller: if the broker would refuse the operation, fail with PERMISSION_DENIED
+	// and write that to the audit log. Otherwise the response has only `allowed`. `principal` must be empty. Use it before
+	// the first of several changes.
+	Enforce       bool `protobuf:"varint,5,opt,name=enforce,proto3" json:"enforce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2137,6 +2142,13 @@ func (x *CheckAccessRequest) GetResourceName() string {
 	return ""
 }
 
+func (x *CheckAccessRequest) GetEnforce() bool {
+	if x != nil {
+		return x.Enforce
+	}
+	return false
+}
+
 // The decision.
 type CheckAccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2145,7 +2157,11 @@ type CheckAccessResponse struct {
 	// The rule that decides. Absent if no rule applies, or if the principal is a super user.
 	Rule *AccessRule `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
 	// Whether the principal is a super user of this broker, for whom no rule applies.
-	IsSuperUser   bool `protobuf:"varint,3,opt,name=is_super_user,json=isSuperUser,proto3" json:"is_super_user,omitempty"`
+	IsSuperUser bool `protobuf:"varint,3,opt,name=is_super_user,json=isSuperUser,proto3" json:"is_super_user,omitempty"`
+	// The reason for the decision, for people.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Whether this broker refuses what is not allowed, and leaves it out of lists.
+	IsEnforced    bool `protobuf:"varint,5,opt,name=is_enforced,json=isEnforced,proto3" json:"is_enforced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2197,6 +2213,20 @@ func (x *CheckAccessResponse) GetRule() *AccessRule {
 func (x *CheckAccessResponse) GetIsSuperUser() bool {
 	if x != nil {
 		return x.IsSuperUser
+	}
+	return false
+}
+
+func (x *CheckAccessResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *CheckAccessResponse) GetIsEnforced() bool {
+	if x != nil {
+		return x.IsEnforced
 	}
 	return false
 }
@@ -2416,16 +2446,20 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"\x10SetQuotaResponse\"\x13\n" +
 	"\x11ListQuotasRequest\"?\n" +
 	"\x12ListQuotasResponse\x12)\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x11.thalweg.v1.QuotaR\x06quotas\"\xd1\x01\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x11.thalweg.v1.QuotaR\x06quotas\"\xeb\x01\n" +
 	"\x12CheckAccessRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x129\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x1b.thalweg.v1.AccessOperationR\toperation\x12=\n" +
 	"\rresource_type\x18\x03 \x01(\x0e2\x18.thalweg.v1.ResourceTypeR\fresourceType\x12#\n" +
-	"\rresource_name\x18\x04 \x01(\tR\fresourceName\"\x7f\n" +
+	"\rresource_name\x18\x04 \x01(\tR\fresourceName\x12\x18\n" +
+	"\aenforce\x18\x05 \x01(\bR\aenforce\"\xb8\x01\n" +
 	"\x13CheckAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.thalweg.v1.AccessRuleR\x04rule\x12\"\n" +
-	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser\"\x17\n" +
+	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1f\n" +
+	"\vis_enforced\x18\x05 \x01(\bR\n" +
+	"isEnforced\"\x17\n" +
 	"\x15DescribeCallerRequest\"\xab\x01\n" +
 	"\x16DescribeCallerResponse\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x14\n" +

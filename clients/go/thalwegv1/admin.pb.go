@@ -4004,8 +4004,10 @@ type RestoreStoredTopicRequest struct {
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
 	WithoutSchemas bool `protobuf:"varint,6,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
+	SkipDeniedGroups bool `protobuf:"varint,7,opt,name=skip_denied_groups,json=skipDeniedGroups,proto3" json:"skip_denied_groups,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicRequest) Reset() {
@@ -4080,6 +4082,13 @@ func (x *RestoreStoredTopicRequest) GetWithoutSchemas() bool {
 	return false
 }
 
+func (x *RestoreStoredTopicRequest) GetSkipDeniedGroups() bool {
+	if x != nil {
+		return x.SkipDeniedGroups
+	}
+	return false
+}
+
 // What was restored.
 type RestoreStoredTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4095,9 +4104,17 @@ type RestoreStoredTopicResponse struct {
 	// it. The newest records and the offsets of groups can then be those of either.
 	IsFolderShared bool `protobuf:"varint,5,opt,name=is_folder_shared,json=isFolderShared,proto3" json:"is_folder_shared,omitempty"`
 	// The number of saved schemas that were added to the registry.
-	SchemaCount   uint32 `protobuf:"varint,6,opt,name=schema_count,json=schemaCount,proto3" json:"schema_count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SchemaCount uint32 `protobuf:"varint,6,opt,name=schema_count,json=schemaCount,proto3" json:"schema_count,omitempty"`
+	// The number of saved subjects that were left out, because the caller may not change them. New schemas do not get
+	// their ids, so a restore by a caller with the rights can add them.
+	SkippedSubjectCount uint32 `protobuf:"varint,7,opt,name=skipped_subject_count,json=skippedSubjectCount,proto3" json:"skipped_subject_count,omitempty"`
+	// The saved settings of the whole registry as text, if they were left out: the caller may not change them, or the
+	// registry has schemas already.
+	SkippedRegistrySettings string `protobuf:"bytes,8,opt,name=skipped_registry_settings,json=skippedRegistrySettings,proto3" json:"skipped_registry_settings,omitempty"`
+	// The number of groups that skip_denied_groups has left out.
+	SkippedGroupCount uint32 `protobuf:"varint,9,opt,name=skipped_group_count,json=skippedGroupCount,proto3" json:"skipped_group_count,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicResponse) Reset() {
@@ -4168,6 +4185,27 @@ func (x *RestoreStoredTopicResponse) GetIsFolderShared() bool {
 func (x *RestoreStoredTopicResponse) GetSchemaCount() uint32 {
 	if x != nil {
 		return x.SchemaCount
+	}
+	return 0
+}
+
+func (x *RestoreStoredTopicResponse) GetSkippedSubjectCount() uint32 {
+	if x != nil {
+		return x.SkippedSubjectCount
+	}
+	return 0
+}
+
+func (x *RestoreStoredTopicResponse) GetSkippedRegistrySettings() string {
+	if x != nil {
+		return x.SkippedRegistrySettings
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicResponse) GetSkippedGroupCount() uint32 {
+	if x != nil {
+		return x.SkippedGroupCount
 	}
 	return 0
 }
@@ -4686,7 +4724,7 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\vsaved_at_ms\x18\x06 \x01(\x03R\tsavedAtMs\x12\x1f\n" +
 	"\vgroup_count\x18\a \x01(\rR\n" +
 	"groupCount\x12'\n" +
-	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xe7\x02\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x95\x03\n" +
 	"\x19RestoreStoredTopicRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -4694,11 +4732,12 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x122\n" +
 	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01\x12L\n" +
 	"\aconfigs\x18\x05 \x03(\v22.thalweg.v1.RestoreStoredTopicRequest.ConfigsEntryR\aconfigs\x12'\n" +
-	"\x0fwithout_schemas\x18\x06 \x01(\bR\x0ewithoutSchemas\x1a:\n" +
+	"\x0fwithout_schemas\x18\x06 \x01(\bR\x0ewithoutSchemas\x12,\n" +
+	"\x12skip_denied_groups\x18\a \x01(\bR\x10skipDeniedGroups\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
-	"\x13_replication_factor\"\x8f\x02\n" +
+	"\x13_replication_factor\"\xaf\x03\n" +
 	"\x1aRestoreStoredTopicResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\n" +
@@ -4707,7 +4746,10 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x03 \x03(\v2\x19.thalweg.v1.RestoredGroupR\x06groups\x12\x1e\n" +
 	"\vsaved_at_ms\x18\x04 \x01(\x03R\tsavedAtMs\x12(\n" +
 	"\x10is_folder_shared\x18\x05 \x01(\bR\x0eisFolderShared\x12!\n" +
-	"\fschema_count\x18\x06 \x01(\rR\vschemaCount\"\xf0\x01\n" +
+	"\fschema_count\x18\x06 \x01(\rR\vschemaCount\x122\n" +
+	"\x15skipped_subject_count\x18\a \x01(\rR\x13skippedSubjectCount\x12:\n" +
+	"\x19skipped_registry_settings\x18\b \x01(\tR\x17skippedRegistrySettings\x12.\n" +
+	"\x13skipped_group_count\x18\t \x01(\rR\x11skippedGroupCount\"\xf0\x01\n" +
 	"\x11RestoredPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x03R\vstartOffset\x12\x1d\n" +

@@ -1202,7 +1202,9 @@ func (x *QueueSetting) GetDoc() string {
 type DescribeQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The queue's id.
-	GroupId       string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Leave out the workers and the partitions. The right describe-configs on the group is then enough.
+	SettingsOnly  bool `protobuf:"varint,2,opt,name=settings_only,json=settingsOnly,proto3" json:"settings_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1242,6 +1244,13 @@ func (x *DescribeQueueRequest) GetGroupId() string {
 		return x.GroupId
 	}
 	return ""
+}
+
+func (x *DescribeQueueRequest) GetSettingsOnly() bool {
+	if x != nil {
+		return x.SettingsOnly
+	}
+	return false
 }
 
 // The description of a queue.
@@ -2017,9 +2026,10 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12#\n" +
 	"\ris_overridden\x18\x03 \x01(\bR\fisOverridden\x12\x10\n" +
-	"\x03doc\x18\x04 \x01(\tR\x03doc\"1\n" +
+	"\x03doc\x18\x04 \x01(\tR\x03doc\"V\n" +
 	"\x14DescribeQueueRequest\x12\x19\n" +
-	"\bgroup_id\x18\x01 \x01(\tR\agroupId\"\xfe\x01\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12#\n" +
+	"\rsettings_only\x18\x02 \x01(\bR\fsettingsOnly\"\xfe\x01\n" +
 	"\x15DescribeQueueResponse\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x124\n" +
 	"\bsettings\x18\x02 \x03(\v2\x18.thalweg.v1.QueueSettingR\bsettings\x121\n" +

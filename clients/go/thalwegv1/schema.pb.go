@@ -1606,7 +1606,8 @@ type ConfigureSubjectRequest struct {
 	// Allow the mode IMPORT although there are versions.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
-	// there is no topic to wait for. It has no effect if the topic exists. It needs the right to alter the cluster.
+	// there is no topic to wait for. It has no effect if the topic exists. It needs the same rights as a change
+	// of the registry's settings.
 	BeginEmpty    bool `protobuf:"varint,5,opt,name=begin_empty,json=beginEmpty,proto3" json:"begin_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2089,6 +2090,180 @@ func (x *EncodeValuesResponse) GetVersion() int32 {
 	return 0
 }
 
+// Has no options.
+type DescribeRegistryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRegistryRequest) Reset() {
+	*x = DescribeRegistryRequest{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRegistryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRegistryRequest) ProtoMessage() {}
+
+func (x *DescribeRegistryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRegistryRequest.ProtoReflect.Descriptor instead.
+func (*DescribeRegistryRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{29}
+}
+
+// The use of the limits that all subjects share.
+type DescribeRegistryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The size of the registry, in bytes.
+	Bytes uint64 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The size at which it refuses new versions, in bytes.
+	MaxBytes uint64 `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// The highest id that a schema has or had. New schemas get higher ones, up to 2,147,483,647.
+	HighestId int32 `protobuf:"varint,3,opt,name=highest_id,json=highestId,proto3" json:"highest_id,omitempty"`
+	// The 1,000 largest subjects that the caller may describe, the largest first.
+	Subjects      []*SubjectUsage `protobuf:"bytes,4,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRegistryResponse) Reset() {
+	*x = DescribeRegistryResponse{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRegistryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRegistryResponse) ProtoMessage() {}
+
+func (x *DescribeRegistryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRegistryResponse.ProtoReflect.Descriptor instead.
+func (*DescribeRegistryResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *DescribeRegistryResponse) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *DescribeRegistryResponse) GetMaxBytes() uint64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *DescribeRegistryResponse) GetHighestId() int32 {
+	if x != nil {
+		return x.HighestId
+	}
+	return 0
+}
+
+func (x *DescribeRegistryResponse) GetSubjects() []*SubjectUsage {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+// The room that one subject takes in the registry.
+type SubjectUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The subject.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The size of its versions, schemas and settings, in bytes. A schema counts for each subject that has it.
+	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The number of its versions, including the soft-deleted ones. 0: the subject has only settings.
+	VersionCount  uint32 `protobuf:"varint,3,opt,name=version_count,json=versionCount,proto3" json:"version_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SubjectUsage) Reset() {
+	*x = SubjectUsage{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubjectUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubjectUsage) ProtoMessage() {}
+
+func (x *SubjectUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubjectUsage.ProtoReflect.Descriptor instead.
+func (*SubjectUsage) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *SubjectUsage) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *SubjectUsage) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SubjectUsage) GetVersionCount() uint32 {
+	if x != nil {
+		return x.VersionCount
+	}
+	return 0
+}
+
 var File_thalweg_v1_schema_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_schema_proto_rawDesc = "" +
@@ -2233,7 +2408,18 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x14EncodeValuesResponse\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\fR\x06values\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x05R\x02id\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x05R\aversion*y\n" +
+	"\aversion\x18\x03 \x01(\x05R\aversion\"\x19\n" +
+	"\x17DescribeRegistryRequest\"\xa2\x01\n" +
+	"\x18DescribeRegistryResponse\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1b\n" +
+	"\tmax_bytes\x18\x02 \x01(\x04R\bmaxBytes\x12\x1d\n" +
+	"\n" +
+	"highest_id\x18\x03 \x01(\x05R\thighestId\x124\n" +
+	"\bsubjects\x18\x04 \x03(\v2\x18.thalweg.v1.SubjectUsageR\bsubjects\"c\n" +
+	"\fSubjectUsage\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12#\n" +
+	"\rversion_count\x18\x03 \x01(\rR\fversionCount*y\n" +
 	"\fSchemaFormat\x12\x1d\n" +
 	"\x19SCHEMA_FORMAT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SCHEMA_FORMAT_AVRO\x10\x01\x12\x1a\n" +
@@ -2253,7 +2439,7 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x16SUBJECT_MODE_READWRITE\x10\x01\x12\x19\n" +
 	"\x15SUBJECT_MODE_READONLY\x10\x02\x12\"\n" +
 	"\x1eSUBJECT_MODE_READONLY_OVERRIDE\x10\x03\x12\x17\n" +
-	"\x13SUBJECT_MODE_IMPORT\x10\x042\xe2\a\n" +
+	"\x13SUBJECT_MODE_IMPORT\x10\x042\xc1\b\n" +
 	"\rSchemaService\x12W\n" +
 	"\x0eRegisterSchema\x12!.thalweg.v1.RegisterSchemaRequest\x1a\".thalweg.v1.RegisterSchemaResponse\x12K\n" +
 	"\n" +
@@ -2266,7 +2452,8 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x0fDescribeSubject\x12\".thalweg.v1.DescribeSubjectRequest\x1a#.thalweg.v1.DescribeSubjectResponse\x12]\n" +
 	"\x10ConfigureSubject\x12#.thalweg.v1.ConfigureSubjectRequest\x1a$.thalweg.v1.ConfigureSubjectResponse\x12T\n" +
 	"\rDecodeRecords\x12 .thalweg.v1.DecodeRecordsRequest\x1a!.thalweg.v1.DecodeRecordsResponse\x12Q\n" +
-	"\fEncodeValues\x12\x1f.thalweg.v1.EncodeValuesRequest\x1a .thalweg.v1.EncodeValuesResponseBN\n" +
+	"\fEncodeValues\x12\x1f.thalweg.v1.EncodeValuesRequest\x1a .thalweg.v1.EncodeValuesResponse\x12]\n" +
+	"\x10DescribeRegistry\x12#.thalweg.v1.DescribeRegistryRequest\x1a$.thalweg.v1.DescribeRegistryResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
@@ -2282,7 +2469,7 @@ func file_thalweg_v1_schema_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_schema_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_thalweg_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_thalweg_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_thalweg_v1_schema_proto_goTypes = []any{
 	(SchemaFormat)(0),                    // 0: thalweg.v1.SchemaFormat
 	(Compatibility)(0),                   // 1: thalweg.v1.Compatibility
@@ -2316,7 +2503,10 @@ var file_thalweg_v1_schema_proto_goTypes = []any{
 	(*DecodedData)(nil),                  // 29: thalweg.v1.DecodedData
 	(*EncodeValuesRequest)(nil),          // 30: thalweg.v1.EncodeValuesRequest
 	(*EncodeValuesResponse)(nil),         // 31: thalweg.v1.EncodeValuesResponse
-	(*Record)(nil),                       // 32: thalweg.v1.Record
+	(*DescribeRegistryRequest)(nil),      // 32: thalweg.v1.DescribeRegistryRequest
+	(*DescribeRegistryResponse)(nil),     // 33: thalweg.v1.DescribeRegistryResponse
+	(*SubjectUsage)(nil),                 // 34: thalweg.v1.SubjectUsage
+	(*Record)(nil),                       // 35: thalweg.v1.Record
 }
 var file_thalweg_v1_schema_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.Schema.format:type_name -> thalweg.v1.SchemaFormat
@@ -2339,38 +2529,41 @@ var file_thalweg_v1_schema_proto_depIdxs = []int32{
 	6,  // 17: thalweg.v1.ConfigureSubjectRequest.set:type_name -> thalweg.v1.SubjectSettings
 	23, // 18: thalweg.v1.ConfigureSubjectResponse.before:type_name -> thalweg.v1.DescribeSubjectResponse
 	23, // 19: thalweg.v1.ConfigureSubjectResponse.after:type_name -> thalweg.v1.DescribeSubjectResponse
-	32, // 20: thalweg.v1.DecodeRecordsRequest.records:type_name -> thalweg.v1.Record
+	35, // 20: thalweg.v1.DecodeRecordsRequest.records:type_name -> thalweg.v1.Record
 	28, // 21: thalweg.v1.DecodeRecordsResponse.records:type_name -> thalweg.v1.DecodedRecord
 	29, // 22: thalweg.v1.DecodedRecord.key:type_name -> thalweg.v1.DecodedData
 	29, // 23: thalweg.v1.DecodedRecord.value:type_name -> thalweg.v1.DecodedData
 	0,  // 24: thalweg.v1.DecodedData.format:type_name -> thalweg.v1.SchemaFormat
-	7,  // 25: thalweg.v1.SchemaService.RegisterSchema:input_type -> thalweg.v1.RegisterSchemaRequest
-	9,  // 26: thalweg.v1.SchemaService.FindSchema:input_type -> thalweg.v1.FindSchemaRequest
-	11, // 27: thalweg.v1.SchemaService.CheckSchema:input_type -> thalweg.v1.CheckSchemaRequest
-	14, // 28: thalweg.v1.SchemaService.GetSchema:input_type -> thalweg.v1.GetSchemaRequest
-	16, // 29: thalweg.v1.SchemaService.GetSchemaVersion:input_type -> thalweg.v1.GetSchemaVersionRequest
-	18, // 30: thalweg.v1.SchemaService.ListSchemaVersions:input_type -> thalweg.v1.ListSchemaVersionsRequest
-	20, // 31: thalweg.v1.SchemaService.DeleteSchemaVersions:input_type -> thalweg.v1.DeleteSchemaVersionsRequest
-	22, // 32: thalweg.v1.SchemaService.DescribeSubject:input_type -> thalweg.v1.DescribeSubjectRequest
-	24, // 33: thalweg.v1.SchemaService.ConfigureSubject:input_type -> thalweg.v1.ConfigureSubjectRequest
-	26, // 34: thalweg.v1.SchemaService.DecodeRecords:input_type -> thalweg.v1.DecodeRecordsRequest
-	30, // 35: thalweg.v1.SchemaService.EncodeValues:input_type -> thalweg.v1.EncodeValuesRequest
-	8,  // 36: thalweg.v1.SchemaService.RegisterSchema:output_type -> thalweg.v1.RegisterSchemaResponse
-	10, // 37: thalweg.v1.SchemaService.FindSchema:output_type -> thalweg.v1.FindSchemaResponse
-	13, // 38: thalweg.v1.SchemaService.CheckSchema:output_type -> thalweg.v1.CheckSchemaResponse
-	15, // 39: thalweg.v1.SchemaService.GetSchema:output_type -> thalweg.v1.GetSchemaResponse
-	17, // 40: thalweg.v1.SchemaService.GetSchemaVersion:output_type -> thalweg.v1.GetSchemaVersionResponse
-	19, // 41: thalweg.v1.SchemaService.ListSchemaVersions:output_type -> thalweg.v1.ListSchemaVersionsResponse
-	21, // 42: thalweg.v1.SchemaService.DeleteSchemaVersions:output_type -> thalweg.v1.DeleteSchemaVersionsResponse
-	23, // 43: thalweg.v1.SchemaService.DescribeSubject:output_type -> thalweg.v1.DescribeSubjectResponse
-	25, // 44: thalweg.v1.SchemaService.ConfigureSubject:output_type -> thalweg.v1.ConfigureSubjectResponse
-	27, // 45: thalweg.v1.SchemaService.DecodeRecords:output_type -> thalweg.v1.DecodeRecordsResponse
-	31, // 46: thalweg.v1.SchemaService.EncodeValues:output_type -> thalweg.v1.EncodeValuesResponse
-	36, // [36:47] is the sub-list for method output_type
-	25, // [25:36] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	34, // 25: thalweg.v1.DescribeRegistryResponse.subjects:type_name -> thalweg.v1.SubjectUsage
+	7,  // 26: thalweg.v1.SchemaService.RegisterSchema:input_type -> thalweg.v1.RegisterSchemaRequest
+	9,  // 27: thalweg.v1.SchemaService.FindSchema:input_type -> thalweg.v1.FindSchemaRequest
+	11, // 28: thalweg.v1.SchemaService.CheckSchema:input_type -> thalweg.v1.CheckSchemaRequest
+	14, // 29: thalweg.v1.SchemaService.GetSchema:input_type -> thalweg.v1.GetSchemaRequest
+	16, // 30: thalweg.v1.SchemaService.GetSchemaVersion:input_type -> thalweg.v1.GetSchemaVersionRequest
+	18, // 31: thalweg.v1.SchemaService.ListSchemaVersions:input_type -> thalweg.v1.ListSchemaVersionsRequest
+	20, // 32: thalweg.v1.SchemaService.DeleteSchemaVersions:input_type -> thalweg.v1.DeleteSchemaVersionsRequest
+	22, // 33: thalweg.v1.SchemaService.DescribeSubject:input_type -> thalweg.v1.DescribeSubjectRequest
+	24, // 34: thalweg.v1.SchemaService.ConfigureSubject:input_type -> thalweg.v1.ConfigureSubjectRequest
+	26, // 35: thalweg.v1.SchemaService.DecodeRecords:input_type -> thalweg.v1.DecodeRecordsRequest
+	30, // 36: thalweg.v1.SchemaService.EncodeValues:input_type -> thalweg.v1.EncodeValuesRequest
+	32, // 37: thalweg.v1.SchemaService.DescribeRegistry:input_type -> thalweg.v1.DescribeRegistryRequest
+	8,  // 38: thalweg.v1.SchemaService.RegisterSchema:output_type -> thalweg.v1.RegisterSchemaResponse
+	10, // 39: thalweg.v1.SchemaService.FindSchema:output_type -> thalweg.v1.FindSchemaResponse
+	13, // 40: thalweg.v1.SchemaService.CheckSchema:output_type -> thalweg.v1.CheckSchemaResponse
+	15, // 41: thalweg.v1.SchemaService.GetSchema:output_type -> thalweg.v1.GetSchemaResponse
+	17, // 42: thalweg.v1.SchemaService.GetSchemaVersion:output_type -> thalweg.v1.GetSchemaVersionResponse
+	19, // 43: thalweg.v1.SchemaService.ListSchemaVersions:output_type -> thalweg.v1.ListSchemaVersionsResponse
+	21, // 44: thalweg.v1.SchemaService.DeleteSchemaVersions:output_type -> thalweg.v1.DeleteSchemaVersionsResponse
+	23, // 45: thalweg.v1.SchemaService.DescribeSubject:output_type -> thalweg.v1.DescribeSubjectResponse
+	25, // 46: thalweg.v1.SchemaService.ConfigureSubject:output_type -> thalweg.v1.ConfigureSubjectResponse
+	27, // 47: thalweg.v1.SchemaService.DecodeRecords:output_type -> thalweg.v1.DecodeRecordsResponse
+	31, // 48: thalweg.v1.SchemaService.EncodeValues:output_type -> thalweg.v1.EncodeValuesResponse
+	33, // 49: thalweg.v1.SchemaService.DescribeRegistry:output_type -> thalweg.v1.DescribeRegistryResponse
+	38, // [38:50] is the sub-list for method output_type
+	26, // [26:38] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_schema_proto_init() }
@@ -2393,7 +2586,7 @@ func file_thalweg_v1_schema_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_schema_proto_rawDesc), len(file_thalweg_v1_schema_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   29,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

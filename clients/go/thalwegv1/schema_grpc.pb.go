@@ -30,6 +30,7 @@ const (
 	SchemaService_ConfigureSubject_FullMethodName     = "/thalweg.v1.SchemaService/ConfigureSubject"
 	SchemaService_DecodeRecords_FullMethodName        = "/thalweg.v1.SchemaService/DecodeRecords"
 	SchemaService_EncodeValues_FullMethodName         = "/thalweg.v1.SchemaService/EncodeValues"
+	SchemaService_DescribeRegistry_FullMethodName     = "/thalweg.v1.SchemaService/DescribeRegistry"
 )
 
 // SchemaServiceClient is the client API for SchemaService service.
@@ -58,7 +59,8 @@ type SchemaServiceClient interface {
 	// Returns one version of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
 	GetSchemaVersion(ctx context.Context, in *GetSchemaVersionRequest, opts ...grpc.CallOption) (*GetSchemaVersionResponse, error)
-	// Lists the versions that the caller may read, ordered by subject and number.
+	// Lists the versions that the caller may describe, ordered by subject and number. With their schemas, it lists those
+	// that the caller may read.
 	ListSchemaVersions(ctx context.Context, in *ListSchemaVersionsRequest, opts ...grpc.CallOption) (*ListSchemaVersionsResponse, error)
 	// Deletes one or all versions of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
@@ -74,6 +76,8 @@ type SchemaServiceClient interface {
 	// Turns JSON into keys or values that name a schema of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
 	EncodeValues(ctx context.Context, in *EncodeValuesRequest, opts ...grpc.CallOption) (*EncodeValuesResponse, error)
+	// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
+	DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error)
 }
 
 type schemaServiceClient struct {
@@ -194,6 +198,16 @@ func (c *schemaServiceClient) EncodeValues(ctx context.Context, in *EncodeValues
 	return out, nil
 }
 
+func (c *schemaServiceClient) DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeRegistryResponse)
+	err := c.cc.Invoke(ctx, SchemaService_DescribeRegistry_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SchemaServiceServer is the server API for SchemaService service.
 // All implementations must embed UnimplementedSchemaServiceServer
 // for forward compatibility.
@@ -220,7 +234,8 @@ type SchemaServiceServer interface {
 	// Returns one version of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
 	GetSchemaVersion(context.Context, *GetSchemaVersionRequest) (*GetSchemaVersionResponse, error)
-	// Lists the versions that the caller may read, ordered by subject and number.
+	// Lists the versions that the caller may describe, ordered by subject and number. With their schemas, it lists those
+	// that the caller may read.
 	ListSchemaVersions(context.Context, *ListSchemaVersionsRequest) (*ListSchemaVersionsResponse, error)
 	// Deletes one or all versions of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
@@ -236,6 +251,8 @@ type SchemaServiceServer interface {
 	// Turns JSON into keys or values that name a schema of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
 	EncodeValues(context.Context, *EncodeValuesRequest) (*EncodeValuesResponse, error)
+	// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
+	DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error)
 	mustEmbedUnimplementedSchemaServiceServer()
 }
 
@@ -278,6 +295,9 @@ func (UnimplementedSchemaServiceServer) DecodeRecords(context.Context, *DecodeRe
 }
 func (UnimplementedSchemaServiceServer) EncodeValues(context.Context, *EncodeValuesRequest) (*EncodeValuesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EncodeValues not implemented")
+}
+func (UnimplementedSchemaServiceServer) DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeRegistry not implemented")
 }
 func (UnimplementedSchemaServiceServer) mustEmbedUnimplementedSchemaServiceServer() {}
 func (UnimplementedSchemaServiceServer) testEmbeddedByValue()                       {}
@@ -498,6 +518,24 @@ func _SchemaService_EncodeValues_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SchemaService_DescribeRegistry_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeRegistryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SchemaServiceServer).DescribeRegistry(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SchemaService_DescribeRegistry_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SchemaServiceServer).DescribeRegistry(ctx, req.(*DescribeRegistryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SchemaService_ServiceDesc is the grpc.ServiceDesc for SchemaService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -548,6 +586,10 @@ var SchemaService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EncodeValues",
 			Handler:    _SchemaService_EncodeValues_Handler,
+		},
+		{
+			MethodName: "DescribeRegistry",
+			Handler:    _SchemaService_DescribeRegistry_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

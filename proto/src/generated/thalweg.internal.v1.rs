@@ -1986,6 +1986,9 @@ pub struct ClassicReply {
     /// After a sync: the member's assignment.
     #[prost(bytes = "bytes", tag = "9")]
     pub assignment: ::prost::bytes::Bytes,
+    /// Whether the step is refused because the member belongs to another principal.
+    #[prost(bool, tag = "10")]
+    pub has_other_owner: bool,
 }
 /// A member, as the leader sees it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

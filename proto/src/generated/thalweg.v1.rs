@@ -317,9 +317,15 @@ pub struct CheckAccessRequest {
     /// The kind of resource.
     #[prost(enumeration = "ResourceType", tag = "3")]
     pub resource_type: i32,
-    /// The name of the resource. Empty for the cluster. The resource need not exist.
+    /// The name of the resource. Empty for the cluster. The resource need not exist. `*` asks about all resources of
+    /// the kind, so one rule that denies the operation for any name decides.
     #[prost(string, tag = "4")]
     pub resource_name: ::prost::alloc::string::String,
+    /// Treat the check as an attempt of the caller: if the broker would refuse the operation, fail with PERMISSION_DENIED
+    /// and write that to the audit log. Otherwise the response has only `allowed`. `principal` must be empty. Use it before
+    /// the first of several changes.
+    #[prost(bool, tag = "5")]
+    pub enforce: bool,
 }
 /// The decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -333,6 +339,12 @@ pub struct CheckAccessResponse {
     /// Whether the principal is a super user of this broker, for whom no rule applies.
     #[prost(bool, tag = "3")]
     pub is_super_user: bool,
+    /// The reason for the decision, for people.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    /// Whether this broker refuses what is not allowed, and leaves it out of lists.
+    #[prost(bool, tag = "5")]
+    pub is_enforced: bool,
 }
 /// Asks for the caller's principal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3305,7 +3317,8 @@ pub struct ConfigureSubjectRequest {
     #[prost(bool, tag = "4")]
     pub force: bool,
     /// After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
-    /// there is no topic to wait for. It has no effect if the topic exists. It needs the right to alter the cluster.
+    /// there is no topic to wait for. It has no effect if the topic exists. It needs the same rights as a change
+    /// of the registry's settings.
     #[prost(bool, tag = "5")]
     pub begin_empty: bool,
 }
@@ -3387,6 +3400,38 @@ pub struct EncodeValuesResponse {
     /// The number of the version that was used.
     #[prost(int32, tag = "3")]
     pub version: i32,
+}
+/// Has no options.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRegistryRequest {}
+/// The use of the limits that all subjects share.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeRegistryResponse {
+    /// The size of the registry, in bytes.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// The size at which it refuses new versions, in bytes.
+    #[prost(uint64, tag = "2")]
+    pub max_bytes: u64,
+    /// The highest id that a schema has or had. New schemas get higher ones, up to 2,147,483,647.
+    #[prost(int32, tag = "3")]
+    pub highest_id: i32,
+    /// The 1,000 largest subjects that the caller may describe, the largest first.
+    #[prost(message, repeated, tag = "4")]
+    pub subjects: ::prost::alloc::vec::Vec<SubjectUsage>,
+}
+/// The room that one subject takes in the registry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubjectUsage {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The size of its versions, schemas and settings, in bytes. A schema counts for each subject that has it.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+    /// The number of its versions, including the soft-deleted ones. 0: the subject has only settings.
+    #[prost(uint32, tag = "3")]
+    pub version_count: u32,
 }
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3696,7 +3741,8 @@ pub mod schema_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Lists the versions that the caller may read, ordered by subject and number.
+        /// Lists the versions that the caller may describe, ordered by subject and number. With their schemas, it lists those
+        /// that the caller may read.
         pub async fn list_schema_versions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSchemaVersionsRequest>,
@@ -3790,6 +3836,21 @@ pub mod schema_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
+        pub async fn describe_registry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRegistryResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/DescribeRegistry";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "DescribeRegistry");
+            let codec = crate::unary::Codec::decoding::<super::DescribeRegistryResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
     }
 }
 /// Generated server implementations.
@@ -3851,7 +3912,8 @@ pub mod schema_service_server {
             tonic::Response<super::GetSchemaVersionResponse>,
             tonic::Status,
         >;
-        /// Lists the versions that the caller may read, ordered by subject and number.
+        /// Lists the versions that the caller may describe, ordered by subject and number. With their schemas, it lists those
+        /// that the caller may read.
         async fn list_schema_versions(
             &self,
             request: tonic::Request<super::ListSchemaVersionsRequest>,
@@ -3901,6 +3963,14 @@ pub mod schema_service_server {
             request: tonic::Request<super::EncodeValuesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::EncodeValuesResponse>,
+            tonic::Status,
+        >;
+        /// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
+        async fn describe_registry(
+            &self,
+            request: tonic::Request<super::DescribeRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRegistryResponse>,
             tonic::Status,
         >;
     }
@@ -4065,6 +4135,13 @@ pub mod schema_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::encode_values(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.SchemaService/DescribeRegistry" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_registry(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
@@ -6095,6 +6172,9 @@ pub struct RestoreStoredTopicRequest {
     /// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
     #[prost(bool, tag = "6")]
     pub without_schemas: bool,
+    /// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
+    #[prost(bool, tag = "7")]
+    pub skip_denied_groups: bool,
 }
 /// What was restored.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6118,6 +6198,17 @@ pub struct RestoreStoredTopicResponse {
     /// The number of saved schemas that were added to the registry.
     #[prost(uint32, tag = "6")]
     pub schema_count: u32,
+    /// The number of saved subjects that were left out, because the caller may not change them. New schemas do not get
+    /// their ids, so a restore by a caller with the rights can add them.
+    #[prost(uint32, tag = "7")]
+    pub skipped_subject_count: u32,
+    /// The saved settings of the whole registry as text, if they were left out: the caller may not change them, or the
+    /// registry has schemas already.
+    #[prost(string, tag = "8")]
+    pub skipped_registry_settings: ::prost::alloc::string::String,
+    /// The number of groups that skip_denied_groups has left out.
+    #[prost(uint32, tag = "9")]
+    pub skipped_group_count: u32,
 }
 /// The restored records of a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10127,6 +10218,9 @@ pub struct DescribeQueueRequest {
     /// The queue's id.
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
+    /// Leave out the workers and the partitions. The right describe-configs on the group is then enough.
+    #[prost(bool, tag = "2")]
+    pub settings_only: bool,
 }
 /// The description of a queue.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -303,7 +303,7 @@ impl ClusterApi for SdkLink {
             principal: name.clone(),
             operation: operation_to_proto(thalweg_core::access::Operation::Alter).into(),
             resource_type: resource_type_to_proto(ResourceType::Cluster).into(),
-            resource_name: String::new(),
+            ..Default::default()
         };
         let rules = proto::ListAccessRulesRequest { principal: name.clone(), ..Default::default() };
         let roles = proto::ListRolesRequest { principal: name.clone(), ..Default::default() };

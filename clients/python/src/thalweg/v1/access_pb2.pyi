@@ -314,26 +314,32 @@ class ListQuotasResponse(_message.Message):
     def __init__(self, quotas: _Optional[_Iterable[_Union[Quota, _Mapping]]] = ...) -> None: ...
 
 class CheckAccessRequest(_message.Message):
-    __slots__ = ("principal", "operation", "resource_type", "resource_name")
+    __slots__ = ("principal", "operation", "resource_type", "resource_name", "enforce")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_TYPE_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_NAME_FIELD_NUMBER: _ClassVar[int]
+    ENFORCE_FIELD_NUMBER: _ClassVar[int]
     principal: str
     operation: AccessOperation
     resource_type: ResourceType
     resource_name: str
-    def __init__(self, principal: _Optional[str] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., resource_name: _Optional[str] = ...) -> None: ...
+    enforce: bool
+    def __init__(self, principal: _Optional[str] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., resource_name: _Optional[str] = ..., enforce: bool = ...) -> None: ...
 
 class CheckAccessResponse(_message.Message):
-    __slots__ = ("allowed", "rule", "is_super_user")
+    __slots__ = ("allowed", "rule", "is_super_user", "reason", "is_enforced")
     ALLOWED_FIELD_NUMBER: _ClassVar[int]
     RULE_FIELD_NUMBER: _ClassVar[int]
     IS_SUPER_USER_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    IS_ENFORCED_FIELD_NUMBER: _ClassVar[int]
     allowed: bool
     rule: AccessRule
     is_super_user: bool
-    def __init__(self, allowed: bool = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., is_super_user: bool = ...) -> None: ...
+    reason: str
+    is_enforced: bool
+    def __init__(self, allowed: bool = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., is_super_user: bool = ..., reason: _Optional[str] = ..., is_enforced: bool = ...) -> None: ...
 
 class DescribeCallerRequest(_message.Message):
     __slots__ = ()

@@ -647,7 +647,7 @@ class StoredTopic(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class RestoreStoredTopicRequest(_message.Message):
-    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs", "without_schemas")
+    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -661,29 +661,37 @@ class RestoreStoredTopicRequest(_message.Message):
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
+    SKIP_DENIED_GROUPS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     topic_id: str
     name: str
     replication_factor: int
     configs: _containers.ScalarMap[str, str]
     without_schemas: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ...) -> None: ...
+    skip_denied_groups: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ...) -> None: ...
 
 class RestoreStoredTopicResponse(_message.Message):
-    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count")
+    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     IS_FOLDER_SHARED_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_SUBJECT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_REGISTRY_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_GROUP_COUNT_FIELD_NUMBER: _ClassVar[int]
     name: str
     partitions: _containers.RepeatedCompositeFieldContainer[RestoredPartition]
     groups: _containers.RepeatedCompositeFieldContainer[RestoredGroup]
     saved_at_ms: int
     is_folder_shared: bool
     schema_count: int
-    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ...) -> None: ...
+    skipped_subject_count: int
+    skipped_registry_settings: str
+    skipped_group_count: int
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ...) -> None: ...
 
 class RestoredPartition(_message.Message):
     __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms", "missing_segments")

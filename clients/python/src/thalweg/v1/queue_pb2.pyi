@@ -200,10 +200,12 @@ class QueueSetting(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., is_overridden: bool = ..., doc: _Optional[str] = ...) -> None: ...
 
 class DescribeQueueRequest(_message.Message):
-    __slots__ = ("group_id",)
+    __slots__ = ("group_id", "settings_only")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_ONLY_FIELD_NUMBER: _ClassVar[int]
     group_id: str
-    def __init__(self, group_id: _Optional[str] = ...) -> None: ...
+    settings_only: bool
+    def __init__(self, group_id: _Optional[str] = ..., settings_only: bool = ...) -> None: ...
 
 class DescribeQueueResponse(_message.Message):
     __slots__ = ("group_id", "settings", "workers", "partitions", "coordinator_id")

@@ -343,3 +343,29 @@ class EncodeValuesResponse(_message.Message):
     id: int
     version: int
     def __init__(self, values: _Optional[_Iterable[bytes]] = ..., id: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+
+class DescribeRegistryRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DescribeRegistryResponse(_message.Message):
+    __slots__ = ("bytes", "max_bytes", "highest_id", "subjects")
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    HIGHEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    max_bytes: int
+    highest_id: int
+    subjects: _containers.RepeatedCompositeFieldContainer[SubjectUsage]
+    def __init__(self, bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., highest_id: _Optional[int] = ..., subjects: _Optional[_Iterable[_Union[SubjectUsage, _Mapping]]] = ...) -> None: ...
+
+class SubjectUsage(_message.Message):
+    __slots__ = ("subject", "bytes", "version_count")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    VERSION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    bytes: int
+    version_count: int
+    def __init__(self, subject: _Optional[str] = ..., bytes: _Optional[int] = ..., version_count: _Optional[int] = ...) -> None: ...

@@ -94,6 +94,11 @@ class SchemaServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesResponse.FromString,
                 _registered_method=True)
+        self.DescribeRegistry = channel.unary_unary(
+                '/thalweg.v1.SchemaService/DescribeRegistry',
+                request_serializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryResponse.FromString,
+                _registered_method=True)
 
 
 class SchemaServiceServicer(object):
@@ -146,7 +151,8 @@ class SchemaServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListSchemaVersions(self, request, context):
-        """Lists the versions that the caller may read, ordered by subject and number.
+        """Lists the versions that the caller may describe, ordered by subject and number. With their schemas, it lists those
+        that the caller may read.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -186,6 +192,13 @@ class SchemaServiceServicer(object):
     def EncodeValues(self, request, context):
         """Turns JSON into keys or values that name a schema of a subject.
         Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DescribeRegistry(self, request, context):
+        """Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -248,6 +261,11 @@ def add_SchemaServiceServicer_to_server(servicer, server):
                     servicer.EncodeValues,
                     request_deserializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesResponse.SerializeToString,
+            ),
+            'DescribeRegistry': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeRegistry,
+                    request_deserializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -552,6 +570,33 @@ class SchemaService(object):
             '/thalweg.v1.SchemaService/EncodeValues',
             thalweg_dot_v1_dot_schema__pb2.EncodeValuesRequest.SerializeToString,
             thalweg_dot_v1_dot_schema__pb2.EncodeValuesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeRegistry(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.SchemaService/DescribeRegistry',
+            thalweg_dot_v1_dot_schema__pb2.DescribeRegistryRequest.SerializeToString,
+            thalweg_dot_v1_dot_schema__pb2.DescribeRegistryResponse.FromString,
             options,
             channel_credentials,
             insecure,
