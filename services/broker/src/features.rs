@@ -21,7 +21,7 @@ use thalweg_registry::Schemas;
 use thalweg_runtime::byte_budget::Charge;
 use thalweg_runtime::{Dialer, Supervisor};
 use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
-use thalweg_tiering::{GroupOffsets, SchemaBackup, Tiering};
+use thalweg_tiering::{GroupOffsets, RestoredSchemas, SchemaBackup, Tiering};
 use thalweg_transactions::{ProducerOwners, Transactions};
 
 /// The cluster's logs, and the features on top of them.
@@ -111,13 +111,30 @@ impl SchemaBackup for RegistryAdapter {
         self.0.save(tier)
     }
 
+    fn reserve_ids<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+    ) -> CallFuture<'a, ()> {
+        self.0.reserve_ids(caller, tier, owner)
+    }
+
     fn restore<'a>(
         &'a self,
         caller: &'a Caller,
         tier: &'a BrokerTier,
         owner: &'a str,
-    ) -> CallFuture<'a, usize> {
-        self.0.restore(caller, tier, owner)
+        topic: &'a str,
+    ) -> CallFuture<'a, RestoredSchemas> {
+        Box::pin(async move {
+            let (added_schemas, skipped) = self.0.restore(caller, tier, owner, topic).await?;
+            Ok(RestoredSchemas {
+                added_schemas,
+                skipped_subjects: skipped.subjects,
+                skipped_settings: skipped.registry_settings,
+            })
+        })
     }
 }
 

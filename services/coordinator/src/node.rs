@@ -8,6 +8,7 @@ use crate::leaders::Leaders;
 use crate::mailboxes::{Mailboxes, Message};
 use crate::markers::MarkerSender;
 use crate::membership::Membership;
+use crate::queues::copy_rights::CopyRights;
 use crate::queues::orders::{MAX_BUSY_ORDERS, MAX_WAITING_SCANS};
 use crate::serving::AppendStreams;
 use crate::shard::{CallId, ClusterTopics, Now, ShardCall, ShardId};
@@ -64,6 +65,8 @@ pub struct Node {
     pub reply_budget: Arc<Semaphore>,
     /// Limits the scans of queues that wait for records.
     pub waiting_scans: Semaphore,
+    /// Checks the copies to dead-letter topics.
+    pub copy_rights: CopyRights,
     /// The lag of the groups.
     pub lag: Lag,
     /// Counters for metrics.
@@ -106,6 +109,7 @@ impl Node {
             counters: Counters::default(),
             calls: AtomicU64::new(1),
             waiting_scans: Semaphore::new(MAX_WAITING_SCANS),
+            copy_rights: CopyRights::default(),
             busy_orders: std::array::from_fn(|_| Semaphore::new(MAX_BUSY_ORDERS)),
             tracing: Tracing::of_process(env!("CARGO_PKG_NAME")),
             config,

@@ -4,9 +4,9 @@ use futures_util::future::BoxFuture;
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
-use thalweg_core::ProducerId;
-use thalweg_core::access::{Operation, Principal, Reader, Resource};
+use thalweg_core::access::{Operation, Principal, Reader, Resource, Verdict};
 use thalweg_core::batch::BatchHeader;
+use thalweg_core::{ErrorCode, ProducerId};
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
 
@@ -25,6 +25,10 @@ pub trait Permissions: Any + Debug + Send + Sync {
     fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError>;
     /// See [`Access::may`].
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool;
+    /// See [`Access::verdict`].
+    fn verdict(&self, operation: Operation, resource: Resource<'_>) -> Verdict;
+    /// See [`Access::audit_refusal`].
+    fn audit_refusal(&self, operation: Operation, resource: Resource<'_>, why: &str);
     /// Checks that the caller may write to `topic` with this producer id outside of transactions.
     fn check_producer(&self, id: ProducerId, topic: &str) -> Result<(), ApiError>;
     /// See [`Access::may_use`].
@@ -61,6 +65,35 @@ impl Access {
         self.permissions().map_or(Ok(()), |permissions| permissions.check(operation, resource))
     }
 
+    /// Checks a resource that the request does not name. If the caller may not describe it, the error has
+    /// `description` in place of its name.
+    pub fn check_unnamed(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+        description: &str,
+    ) -> Result<(), ApiError> {
+        match self.check(operation, resource) {
+            Err(error)
+                if error.code == ErrorCode::PermissionDenied && !self.may(Operation::Describe, resource) =>
+            {
+                let message = format!(
+                    "the caller has no right to {operation} on {description}; the audit log has its name"
+                );
+                Err(ApiError::new(error.code, message))
+            }
+            checked => checked,
+        }
+    }
+
+    /// Checks that the caller may fill a new topic `target` with the records of `source`. Every way to restore a
+    /// topic calls this, because other rules may apply to the copy.
+    pub fn check_copy(&self, source: &str, target: &str) -> Result<(), ApiError> {
+        self.check_unnamed(Operation::Read, Resource::topic(source), "the source topic")?;
+        self.check(Operation::Create, Resource::topic(target))?;
+        self.check(Operation::Write, Resource::topic(target))
+    }
+
     /// Checks one permission on each of these topics.
     pub fn check_topics<'a>(
         &self,
@@ -77,9 +110,23 @@ impl Access {
         Ok(())
     }
 
-    /// Whether the caller may do this. For responses that leave out what the caller may not see.
+    /// Whether the caller may do this. Only for responses that leave out what the caller may not see. To refuse
+    /// something, use [`check`](Self::check), which writes to the audit log.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.permissions().is_none_or(|permissions| permissions.may(operation, resource))
+    }
+
+    /// What the rules say, also if the broker does not enforce them. Use it to choose which of several permissions
+    /// to [`check`](Self::check).
+    pub fn verdict(&self, operation: Operation, resource: Resource<'_>) -> Verdict {
+        self.permissions().map_or(Verdict::Allowed, |permissions| permissions.verdict(operation, resource))
+    }
+
+    /// Writes a refusal to the audit log that has another reason than the rules.
+    pub fn audit_refusal(&self, operation: Operation, resource: Resource<'_>, why: &str) {
+        if let Some(permissions) = self.permissions() {
+            permissions.audit_refusal(operation, resource, why);
+        }
     }
 
     /// Checks the permissions for a produce request.

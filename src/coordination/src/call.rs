@@ -12,6 +12,7 @@ use thalweg_cluster_logs::api::millis;
 use thalweg_cluster_logs::caller::{COORDINATOR_WAIT, Caller, Protocol};
 use thalweg_cluster_logs::retry::{Next, Retryable, retry};
 use thalweg_cluster_logs::trace;
+use thalweg_core::access::{OWNED_BY_OTHER, Operation, Resource};
 use thalweg_core::group::{GroupId, OFFSETS_TOPIC, shard_of};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::features::VALIDATION_LEVEL;
@@ -20,6 +21,7 @@ use thalweg_core::transaction::TransactionalId;
 use thalweg_core::{CoordinatorId, ErrorCode, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
+use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
@@ -123,6 +125,13 @@ pub async fn send(
         Ended::Finally(result) => result,
         Ended::Unavailable(error) => Err(not_available(coordinators, subject, &error)),
     };
+    let has_other_owner = match &result {
+        Ok((reply, _)) => matches!(reply, Reply::Classic(reply) if reply.has_other_owner),
+        Err(error) => error.message == OWNED_BY_OTHER,
+    };
+    if has_other_owner && let Subject::Group(group) = subject {
+        caller.access.audit_refusal(Operation::Read, Resource::group(group.as_str()), OWNED_BY_OTHER);
+    }
     CallOutcome { result, may_have_run: attempts.may_have_run }
 }
 

@@ -1,6 +1,6 @@
 //! A guest whose rights to read and write are given and taken away, and whose token is revoked and replaced. No broker may let it read or write after
 //! the broker's own metadata forbids it, or refuse it while the metadata allows it. Its open streams must end
-//! within a second.
+//! within a second. Its right to read is a wildcard, which must never open an internal topic.
 
 use super::connect;
 use crate::checker::{Anomaly, Kind};
@@ -11,7 +11,8 @@ use crate::run_state::{Phase, RunState, TOPICS, number};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Client, proto};
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::{Operation, Principal, Resource};
+use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
 use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
@@ -79,9 +80,11 @@ pub async fn change_and_use(run_state: Rc<RunState>, bootstrap: Vec<String>, bro
             change(&client, has_rights).await;
         }
         let guest = &mut guests[dice.next() as usize % brokers.len()];
-        match dice.next() % 4 {
+        let roll = dice.next() as usize;
+        match roll % 4 {
             0 => guest.write().await,
             1 => guest.tail().await,
+            2 => guest.read_internal(INTERNAL_TOPICS[roll / 4 % INTERNAL_TOPICS.len()].name).await,
             _ => drop(guest.read().await),
         }
         sleep(dice.time(PAUSE.0, PAUSE.1)).await;
@@ -92,14 +95,28 @@ impl Guest<'_> {
     /// Reads with a unary call. Returns whether the broker has refused it for a missing right.
     async fn read(&self) -> bool {
         let before = known(self.broker, &self.token_id);
-        let partition = proto::FetchPartition { topic: TOPIC.to_owned(), ..Default::default() };
-        let request =
-            proto::FetchRequest { partitions: vec![partition], max_wait_ms: Some(0), ..Default::default() };
-        let answer = timeout(CALL, ConsumerServiceClient::new(self.channel.clone()).fetch(request)).await;
-        let Ok(answer) = answer else { return false };
+        let Some(answer) = self.fetch(TOPIC).await else { return false };
         let is_refused = answer.as_ref().is_err_and(is_refusal);
         self.judge(before, answer.is_ok(), is_refused, Kind::ForbiddenRead);
         is_refused
+    }
+
+    /// The topic may not exist yet, or may be lost with the controllers.
+    async fn read_internal(&self, topic: &str) {
+        let Some(before) = known(self.broker, &self.token_id) else { return };
+        let Some(answer) = self.fetch(topic).await else { return };
+        if answer.err().is_none_or(|status| code(&status) == Some(ErrorCode::UnknownTopic)) {
+            self.report(Kind::ForbiddenRead, &format!("a wildcard opens {topic}"), before);
+        }
+    }
+
+    /// `None` if no answer has come in time.
+    async fn fetch(&self, topic: &str) -> Option<Result<(), Status>> {
+        let partition = proto::FetchPartition { topic: topic.to_owned(), ..Default::default() };
+        let request =
+            proto::FetchRequest { partitions: vec![partition], max_wait_ms: Some(0), ..Default::default() };
+        let answer = timeout(CALL, ConsumerServiceClient::new(self.channel.clone()).fetch(request)).await;
+        answer.ok().map(|answer| answer.map(drop))
     }
 
     async fn write(&self) {
@@ -169,7 +186,7 @@ fn is_refusal(status: &Status) -> bool {
 
 /// Gives or takes both rights at once. If there is no answer, the change may still happen.
 async fn change(client: &Client, has_rights: bool) {
-    let rights = [(proto::AccessOperation::Read, TOPIC), (proto::AccessOperation::Write, MISSING_TOPIC)];
+    let rights = [(proto::AccessOperation::Read, "*"), (proto::AccessOperation::Write, MISSING_TOPIC)];
     let rules = rights.map(|(operation, topic)| proto::AccessRule {
         principal: GUEST.to_owned(),
         operation: operation.into(),
@@ -190,7 +207,9 @@ fn known(broker: &BrokerNode, token: &str) -> Option<Known> {
     let running = broker.running()?;
     let image = running.metadata.snapshot();
     let access = image.access();
-    let is_allowed = access.decide(GUEST, Operation::Read, Resource::topic(TOPIC)).is_allowed();
+    let guest: Principal = GUEST.parse().expect("the name is valid");
+    let is_allowed =
+        image.authorizer().decide(&guest.into(), Operation::Read, Resource::topic(TOPIC)).is_allowed();
     Some(Known {
         process: running.number,
         version: access.version(),

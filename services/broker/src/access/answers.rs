@@ -28,7 +28,7 @@ complete! {
     AlterConfigsResponse, DeleteRecordsResponse, ElectLeadersResponse, ReassignPartitionsResponse,
     ListReassignmentsResponse, DrainBrokerResponse, UnregisterBrokerResponse, UnregisterCoordinatorResponse,
     AddVoterResponse, RemoveVoterResponse, ListSetAsideResponse, RestoreSetAsideResponse, DeleteSetAsideResponse,
-    ListStoredTopicsResponse, RestoreStoredTopicResponse, ClaimStoreResponse,
+    RestoreStoredTopicResponse, ClaimStoreResponse,
     DescribeFeaturesResponse, UpgradeFeaturesResponse, DescribeBrokerResponse, ProduceResponse,
     InitProducerResponse, ListOffsetsResponse, JoinResponse, HeartbeatResponse, LeaveResponse,
     DeleteGroupsResponse, AddOffsetsResponse, EndTransactionResponse, AbortTransactionResponse,
@@ -47,7 +47,7 @@ complete! {
     ListDeadRecordsResponse,
     RegisterSchemaResponse, FindSchemaResponse, CheckSchemaResponse, GetSchemaResponse, GetSchemaVersionResponse,
     ListSchemaVersionsResponse, DeleteSchemaVersionsResponse, DescribeSubjectResponse, ConfigureSubjectResponse,
-    DecodeRecordsResponse, EncodeValuesResponse,
+    DecodeRecordsResponse, EncodeValuesResponse, DescribeRegistryResponse,
 }
 
 impl FilteredAnswer for QueueReply {}
@@ -118,6 +118,14 @@ impl FilteredAnswer for v1::DescribeTopicsResponse {
     /// If the request has named topics, the caller may see them.
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
         filter_topics(access, &mut self.results, false);
+        Ok(())
+    }
+}
+
+impl FilteredAnswer for v1::ListStoredTopicsResponse {
+    /// A topic whose description is damaged has no name. It could be the caller's.
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        self.topics.retain(|topic| topic.error.is_some() || may_describe(access, &topic.name));
         Ok(())
     }
 }

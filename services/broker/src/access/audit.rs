@@ -17,6 +17,10 @@ use tokio::time::Instant;
 const REPEAT_TIME: Duration = Duration::from_secs(60);
 /// How many different events each table remembers. Further ones are only counted.
 const MAX_KINDS: usize = 4_096;
+/// How many events a caller can have in a full table, so that one caller's flood does not hide those of others.
+const KINDS_OF_EACH_CALLER: usize = 64;
+/// The size at which a table takes no such events either.
+const MAX_KINDS_WITH_RESERVE: usize = 4 * MAX_KINDS;
 /// The shortest time between two searches for old events in a full table.
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 
@@ -41,6 +45,8 @@ pub struct EndedChange<'a> {
     pub method: &'a str,
     /// What the caller has asked for.
     pub request: &'a str,
+    /// What the call has changed, if the request does not tell that.
+    pub affected: &'a str,
     /// `ok`, `interrupted`, or the code of the error.
     pub outcome: &'a str,
     /// Whether the call has certainly changed nothing.
@@ -72,6 +78,8 @@ struct Events {
 #[derive(Debug, Default)]
 struct Recent {
     kinds: HashMap<u64, Logged>,
+    /// For the hash of each caller: how many of `kinds` are its own.
+    by_caller: HashMap<u64, usize>,
     /// Events that were neither logged nor remembered.
     dropped: u64,
     swept_at: Option<Instant>,
@@ -79,6 +87,8 @@ struct Recent {
 
 #[derive(Debug)]
 struct Logged {
+    /// The hash of the caller.
+    caller: u64,
     /// The number of the line.
     event: u64,
     logged_at: Instant,
@@ -106,7 +116,7 @@ impl Audit {
         resource: Resource<'_>,
         rule: impl FnOnce() -> String,
     ) {
-        if let Some(repeats) = self.count(&self.uses, (origin, operation, resource)) {
+        if let Some(repeats) = self.count(&self.uses, origin.principal, (origin, operation, resource)) {
             decided("allowed", origin, (operation, resource), &rule(), &repeats);
         }
     }
@@ -120,8 +130,21 @@ impl Audit {
         rule: impl FnOnce() -> String,
     ) {
         self.denials.fetch_add(1, Ordering::Relaxed);
-        if let Some(repeats) = self.count(&self.refusals, (origin, operation, resource)) {
+        if let Some(repeats) = self.count(&self.refusals, origin.principal, (origin, operation, resource)) {
             decided("denied", origin, (operation, resource), &rule(), &repeats);
+        }
+    }
+
+    /// Logs that the caller's quota has refused a call.
+    pub fn throttled(&self, origin: Origin<'_>, why: &ApiError) {
+        if let Some(Repeats { event, repeated, dropped }) =
+            self.count(&self.refusals, origin.principal, (origin, &why.message))
+        {
+            let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
+            tracing::info!(
+                target: "thalweg_audit",
+                principal, token = origin.token, address, path, why = why.message, event, repeated, dropped, "throttled"
+            );
         }
     }
 
@@ -129,7 +152,7 @@ impl Audit {
     pub fn refused_credential(&self, address: Option<IpAddr>, why: &ApiError) {
         self.refused_credentials.fetch_add(1, Ordering::Relaxed);
         let key = (address, &why.message);
-        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, key) {
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, None, key) {
             let address = text(address);
             tracing::info!(
                 target: "thalweg_audit",
@@ -148,7 +171,7 @@ impl Audit {
         };
         self.refused_credentials.fetch_add(1, Ordering::Relaxed);
         let key = (principal, &address, "login");
-        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, key) {
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, None, key) {
             let why = error.code.as_str();
             tracing::info!(target: "thalweg_audit", principal, address, why, event, repeated, dropped, "login refused");
         }
@@ -156,14 +179,16 @@ impl Audit {
 
     /// Logs a call that changes the cluster. Each call that may have had an effect gets its own line.
     pub fn changed(&self, origin: Origin<'_>, change: &EndedChange<'_>) {
-        let EndedChange { method, request, outcome, is_refused, rights } = *change;
+        let EndedChange { method, request, affected, outcome, is_refused, rights } = *change;
         let (principal, token, address) = (name(origin.principal), origin.token, text(origin.address));
         if !is_refused {
-            tracing::info!(target: "thalweg_audit", principal, token, address, method, request, outcome, rights, "change");
+            tracing::info!(target: "thalweg_audit", principal, token, address, method, request, affected, outcome, rights, "change");
             return;
         }
         let key = (principal, token, &address, method, request, outcome);
-        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refused_changes, key) {
+        if let Some(Repeats { event, repeated, dropped }) =
+            self.count(&self.refused_changes, origin.principal, key)
+        {
             let request = shorten(request);
             tracing::info!(
                 target: "thalweg_audit",
@@ -175,6 +200,11 @@ impl Audit {
     /// Logs a new token or login, so that the id in later lines can be traced back.
     pub fn created(&self, token: &Token) {
         tracing::info!(target: "thalweg_audit", principal = token.principal.as_str(), token = token.id.as_str(), "token created");
+    }
+
+    /// Logs whose token or login was deleted. The request has only its id.
+    pub fn deleted(&self, token: &Token) {
+        tracing::info!(target: "thalweg_audit", principal = token.principal.as_str(), token = token.id.as_str(), "token deleted");
     }
 
     /// How many calls and logins had no valid credential.
@@ -189,7 +219,7 @@ impl Audit {
 
     /// Logs that a caller has opened a stream.
     pub fn opened(&self, origin: Origin<'_>, rule: &str) {
-        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.uses, origin) {
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.uses, origin.principal, origin) {
             let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
             tracing::info!(target: "thalweg_audit", principal, token = origin.token, address, path, rule, event, repeated, dropped, "stream opened");
         }
@@ -219,8 +249,9 @@ impl Audit {
         }
     }
 
-    fn count(&self, events: &Events, event: impl Hash) -> Option<Repeats> {
-        events.count(events.hasher.hash_one(event), Instant::now(), &self.last_event)
+    fn count(&self, events: &Events, caller: Option<&Principal>, event: impl Hash) -> Option<Repeats> {
+        let (caller, key) = (events.hasher.hash_one(caller), events.hasher.hash_one(event));
+        events.count(caller, key, Instant::now(), &self.last_event)
     }
 }
 
@@ -236,8 +267,8 @@ impl Events {
         self.recent.lock()
     }
 
-    /// Counts the event with this hash. `None` if an equal one was logged a short time ago.
-    fn count(&self, key: u64, now: Instant, last_event: &AtomicU64) -> Option<Repeats> {
+    /// Counts an event, given its hash and that of its caller. `None` if an equal one was logged a short time ago.
+    fn count(&self, caller: u64, key: u64, now: Instant, last_event: &AtomicU64) -> Option<Repeats> {
         let mut recent = self.recent();
         if let Some(known) = recent.kinds.get_mut(&key) {
             if !known.is_old(now) {
@@ -252,13 +283,17 @@ impl Events {
         if recent.kinds.len() >= MAX_KINDS && may_sweep {
             recent.swept_at = Some(now);
             recent.kinds.retain(|_, known| !known.is_old(now) || known.repeated > 0);
+            recent.count_by_caller();
         }
-        if recent.kinds.len() >= MAX_KINDS {
+        let has_few = recent.by_caller.get(&caller).is_none_or(|own| *own < KINDS_OF_EACH_CALLER);
+        let limit = if has_few { MAX_KINDS_WITH_RESERVE } else { MAX_KINDS };
+        if recent.kinds.len() >= limit {
             recent.dropped += 1;
             return None;
         }
         let event = last_event.fetch_add(1, Ordering::Relaxed) + 1;
-        recent.kinds.insert(key, Logged { event, logged_at: now, repeated: 0 });
+        recent.kinds.insert(key, Logged { caller, event, logged_at: now, repeated: 0 });
+        *recent.by_caller.entry(caller).or_default() += 1;
         Some(Repeats { event, repeated: 0, dropped: std::mem::take(&mut recent.dropped) })
     }
 
@@ -272,7 +307,17 @@ impl Events {
             .filter(|(_, repeated)| *repeated > 0)
             .collect();
         counts.sort_unstable();
+        recent.count_by_caller();
         (counts, std::mem::take(&mut recent.dropped))
+    }
+}
+
+impl Recent {
+    fn count_by_caller(&mut self) {
+        self.by_caller.clear();
+        for known in self.kinds.values() {
+            *self.by_caller.entry(known.caller).or_default() += 1;
+        }
     }
 }
 
@@ -313,7 +358,7 @@ mod tests {
     #[test]
     fn equal_refusals_are_one_line_a_minute() {
         let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
-        let count = |key, seconds| events.count(key, now + Duration::from_secs(seconds), &last);
+        let count = |key, seconds| events.count(0, key, now + Duration::from_secs(seconds), &last);
         assert_eq!(count(7, 0), Some(Repeats { event: 1, repeated: 0, dropped: 0 }));
         assert_eq!(count(7, 1), None);
         assert_eq!(count(7, 59), None);
@@ -326,7 +371,7 @@ mod tests {
     fn the_count_of_events_that_have_stopped_is_told_once() {
         let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
         for key in [7, 8, 8, 8] {
-            events.count(key, now, &last);
+            events.count(0, key, now, &last);
         }
         assert_eq!(events.take_counts(now + REPEAT_TIME / 2), (vec![], 0));
         assert_eq!(events.take_counts(now + REPEAT_TIME), (vec![(2, 2)], 0));
@@ -334,18 +379,30 @@ mod tests {
     }
 
     #[test]
+    fn a_flood_of_one_caller_does_not_hide_the_refusals_of_others() {
+        let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
+        let logged = |caller: u64, tries: u64| {
+            (0..tries).filter_map(|key| events.count(caller, caller << 32 | key, now, &last)).count()
+        };
+        assert_eq!(logged(0, 5_000), MAX_KINDS);
+        assert_eq!(logged(1, 100), KINDS_OF_EACH_CALLER);
+        assert_eq!((2..300).map(|caller| logged(caller, 100)).min(), Some(0));
+        assert_eq!(events.recent().kinds.len(), MAX_KINDS_WITH_RESERVE);
+    }
+
+    #[test]
     fn many_different_refusals_take_a_bounded_amount_of_memory() {
         let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
         let most = MAX_KINDS as u64;
         for key in 0..most {
-            assert!(events.count(key, now, &last).is_some());
+            assert!(events.count(0, key, now, &last).is_some());
         }
-        assert_eq!(events.count(0, now, &last), None);
-        assert_eq!(events.count(most, now, &last), None);
+        assert_eq!(events.count(0, 0, now, &last), None);
+        assert_eq!(events.count(0, most, now, &last), None);
         assert_eq!(events.recent().kinds.len(), MAX_KINDS);
         let later = now + REPEAT_TIME;
         assert_eq!(
-            events.count(most, later, &last),
+            events.count(0, most, later, &last),
             Some(Repeats { event: most + 1, repeated: 0, dropped: 1 })
         );
         assert_eq!(events.recent().kinds.len(), 2);

@@ -10,10 +10,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, User, token_id};
+use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Revision, Token, User, token_id};
+use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::features::OWNERS_LEVEL;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_core::{ErrorCode, MetadataVersion, Timestamp};
+use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_oidc::{Providers, TokenError};
 use thalweg_proto::ApiError;
 use thalweg_runtime::tls::PeerName;
@@ -80,8 +80,8 @@ pub struct AccessControl {
     oidc: Option<Arc<Providers>>,
     metadata: Arc<MetadataStore>,
     clock: Arc<ClusterClock>,
-    /// The metadata version of the last change of rules, roles or tokens.
-    changes: watch::Sender<MetadataVersion>,
+    /// Changes with each fact that decides about access.
+    changes: watch::Sender<Revision>,
     audit: Audit,
     quota_usages: QuotaUsages,
     /// Limits the calls that wait for a new token.
@@ -102,7 +102,7 @@ impl AccessControl {
             super_users: super_users.chain(admin.iter().map(|(admin, _)| admin.clone())).collect(),
             admin,
             oidc: config.oidc.clone(),
-            changes: watch::Sender::new(MetadataVersion(0)),
+            changes: watch::Sender::new(Revision::default()),
             metadata,
             clock,
             audit: Audit::default(),
@@ -136,11 +136,6 @@ impl AccessControl {
         self.super_users.contains(principal)
     }
 
-    /// Whether the topic of delayed records exists. Before version 0.10, a user could take its name.
-    pub(super) fn has_delayed_topic(&self) -> bool {
-        self.metadata.image().topic(DELAYED_TOPIC).is_some_and(|topic| topic.internal)
-    }
-
     /// Whether the principal is a super user, or becomes one as soon as an administrator's token is set.
     pub fn is_reserved(&self, principal: &Principal) -> bool {
         self.is_super_user(principal) || principal.as_str().strip_prefix("user:") == Some(ADMIN)
@@ -161,22 +156,27 @@ impl AccessControl {
         look(self.metadata.image().access())
     }
 
+    /// Calls `look` with the current metadata, which has the authorizer. It should be quick.
+    pub(super) fn with_metadata<T>(&self, look: impl FnOnce(&MetadataImage) -> T) -> T {
+        look(&self.metadata.image())
+    }
+
     /// The current time of the cluster.
     pub fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
-    /// Watches for changes of rules, roles and tokens.
-    pub fn watch(&self) -> watch::Receiver<MetadataVersion> {
+    /// Watches for changes of the facts that decide about access.
+    pub fn watch(&self) -> watch::Receiver<Revision> {
         self.changes.subscribe()
     }
 
-    /// Tells all streams about changes of rules, roles and tokens. Runs as long as the broker.
+    /// Tells all streams about such changes. Runs as long as the broker.
     pub async fn follow_metadata(self: Arc<Self>) {
         let mut versions = self.metadata.watch();
         loop {
-            let version = self.with_image(AccessImage::version);
-            self.changes.send_if_modified(|known| std::mem::replace(known, version) != version);
+            let revision = self.metadata.image().authorizer().revision();
+            self.changes.send_if_modified(|known| std::mem::replace(known, revision) != revision);
             if versions.changed().await.is_err() {
                 return;
             }

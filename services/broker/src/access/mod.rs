@@ -7,11 +7,12 @@
 //!   stream ◄── Access::lost: it ends when the credential or a used right is gone
 //! ```
 //! Nothing here knows a protocol. Only the ports for clients check access. Other servers have checked their clients themselves.
-//! `thalweg_core::access` evaluates the rules. `quota.rs` enforces quotas.
+//! `thalweg_core::access::Authorizer` makes the decisions. `quota.rs` enforces quotas.
 
 mod answers;
 mod audit;
 mod authenticate;
+mod change;
 mod config;
 mod connections;
 mod fetch_stream;
@@ -25,6 +26,7 @@ mod requests;
 mod rights;
 pub mod scram;
 mod subscribe;
+mod used_rights;
 
 pub use answers::{FilteredAnswer, filter_metadata};
 pub use audit::{EndedChange, Origin};

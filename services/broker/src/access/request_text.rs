@@ -1,4 +1,4 @@
-//! Describes a request for the audit log: without secrets, and with a limited length.
+//! Describes a request and its effect for the audit log: without secrets, and with a limited length.
 
 use std::any::Any;
 use std::fmt::{self, Write};
@@ -21,6 +21,11 @@ impl<T: Any + fmt::Debug> AnyRequest for T {}
 /// Describes a request. Most are described by their debug output, which never contains a password.
 pub fn describe(request: &dyn AnyRequest) -> String {
     LimitedText::build(MAX_BYTES, |text| write_request(text, request))
+}
+
+/// Describes what a change has affected, by its answer. Empty if the request tells that.
+pub fn describe_effect(answer: &dyn Any) -> String {
+    LimitedText::build(MAX_BYTES, |text| write_effect(text, answer))
 }
 
 /// Shortens the description of a request that was refused.
@@ -49,6 +54,50 @@ fn write_request(text: &mut LimitedText, request: &dyn AnyRequest) -> fmt::Resul
     } else {
         write!(text, "{request:?}")
     }
+}
+
+/// Only the answers that are named here are logged, because others have tokens or schemas.
+fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
+    if let Some(v1::RegisterSchemaResponse { version: Some(added), is_new }) = answer.downcast_ref() {
+        let v1::SchemaVersion { subject, version, id, .. } = added;
+        let state = if *is_new { "new" } else { "existing" };
+        write!(text, "{state} version {version} of subject {subject:?}, id {id}")
+    } else if let Some(v1::RestoreStoredTopicResponse { name, groups, schema_count, .. }) =
+        answer.downcast_ref()
+    {
+        let restored = groups.iter().filter(|group| group.error.is_none());
+        let groups = Vec::from_iter(restored.map(|group| &group.group_id));
+        write!(text, "topic {name:?}, new schemas: {schema_count}, groups {groups:?}")
+    } else if let Some(v1::CreateTopicsResponse { results, .. }) = answer.downcast_ref() {
+        let created = results.iter().filter(|result| result.error.is_none());
+        write!(text, "topics {:?}", Vec::from_iter(created.map(|result| &result.name)))
+    } else if let Some(v1::RemoveAccessRulesResponse { removed }) = answer.downcast_ref() {
+        write_rules(text, removed)
+    } else {
+        let logged_whole = [
+            as_debug::<v1::DeleteTopicsResponse>,
+            as_debug::<v1::DeleteRecordsResponse>,
+            as_debug::<v1::ElectLeadersResponse>,
+            as_debug::<v1::ReassignPartitionsResponse>,
+            as_debug::<v1::UpgradeFeaturesResponse>,
+            as_debug::<v1::RestoreSetAsideResponse>,
+            as_debug::<v1::DeleteSetAsideResponse>,
+            as_debug::<v1::DeleteGroupsResponse>,
+            as_debug::<v1::DeleteOffsetsResponse>,
+            as_debug::<v1::ResetOffsetsResponse>,
+            as_debug::<v1::RetryDeadRecordsResponse>,
+            as_debug::<v1::CancelDelayedRecordsResponse>,
+            as_debug::<v1::DeleteSchemaVersionsResponse>,
+            as_debug::<v1::ConfigureSubjectResponse>,
+            as_debug::<v1::ResolveTransactionResponse>,
+        ];
+        let found = logged_whole.iter().find_map(|as_debug| as_debug(answer));
+        found.map_or(Ok(()), |answer| write!(text, "{answer:?}"))
+    }
+}
+
+fn as_debug<T: Any + fmt::Debug>(answer: &dyn Any) -> Option<&dyn fmt::Debug> {
+    Some(answer.downcast_ref::<T>()?)
 }
 
 fn write_rules(text: &mut LimitedText, rules: &[v1::AccessRule]) -> fmt::Result {
@@ -108,6 +157,10 @@ mod tests {
             "user \"user:alice\""
         );
         assert_eq!(describe(&v1::DeleteTokenRequest { id: "a.secret".to_owned() }), "an invalid token id");
+        assert_eq!(
+            describe_effect(&v1::CreateTokenResponse { token: "a.secret".to_owned(), description: None }),
+            ""
+        );
     }
 
     #[test]

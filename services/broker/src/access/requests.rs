@@ -1,7 +1,9 @@
 //! The rights that each request needs. A service does not compile if one of its requests has no entry here.
 //!
 //! Everything is checked before anything is looked up, so a refusal does not tell whether a resource exists.
-//! A request that names several resources needs the right on all of them.
+//! A request that names several resources needs the right on all of them. If only the operation can find out
+//! which resources a request affects, it checks those before its first change. `docs/reference/permissions.md` has
+//! all rights.
 
 use super::{Access, ClientAccess};
 use thalweg_core::access::Operation::{
@@ -53,13 +55,14 @@ macro_rules! on_the_cluster {
 }
 
 on_the_cluster! {
-    Operate, true: ElectLeadersRequest, DrainBrokerRequest, UnregisterBrokerRequest, UnregisterCoordinatorRequest;
-    // The object store can have the topics of all users, and those of other clusters.
+    Operate, true: DrainBrokerRequest, UnregisterBrokerRequest, UnregisterCoordinatorRequest;
+    // The object store can have the topics of all users, and those of other clusters. The operations check
+    // the topics, groups and subjects.
     Alter, true: AddVoterRequest, RemoveVoterRequest, RestoreStoredTopicRequest, ClaimStoreRequest;
     Alter, false: ListStoredTopicsRequest;
     Describe, false: ListReassignmentsRequest, ListSetAsideRequest, DescribeFeaturesRequest,
         DescribeBrokerRequest, ListTokensRequest, ListUsersRequest, ListAccessRulesRequest,
-        ListRolesRequest, ListQuotasRequest;
+        ListRolesRequest, ListQuotasRequest, DescribeRegistryRequest;
 }
 
 /// The requests that change who may do what. Their handler also compares the change with the caller's own rights.
@@ -136,18 +139,21 @@ by_name! {
         topic => access.check(DescribeConfigs, Resource::topic(topic)),
     };
     AlterConfigsRequest, !self.validate_only, |self, access| access.check(AlterConfigs, Resource::topic(&self.topic));
-    ReassignPartitionsRequest, !self.validate_only, |self, access| access.check(Operate, Resource::CLUSTER);
+    ReassignPartitionsRequest, !self.validate_only, |self, access| {
+        access.check(Operate, Resource::CLUSTER)?;
+        access.check_topics(Operate, self.reassignments.iter().map(|one| &one.topic))
+    };
+    ElectLeadersRequest, true, |self, access| {
+        access.check(Operate, Resource::CLUSTER)?;
+        // The controllers also elect all preferred leaders by themselves.
+        if self.unclean && self.partitions.is_empty() {
+            access.check(Operate, Resource::ALL_TOPICS)?;
+        }
+        access.check_topics(Operate, self.partitions.iter().map(|one| &one.topic))
+    };
     UpgradeFeaturesRequest, !self.validate_only, |self, access| access.check(Operate, Resource::CLUSTER);
     DeleteSetAsideRequest, true, |self, access| set_aside(access, &self.topics);
-    RestoreSetAsideRequest, true, |self, access| {
-        set_aside(access, &self.topics)?;
-        match self.new_name.as_str() {
-            "" => Ok(()),
-            // Other rules apply to the new name, and the old one may be given as an id.
-            _ if access.reader().is_none() => Ok(()),
-            _ => access.check_super_user("restore a topic under another name"),
-        }
-    };
+    RestoreSetAsideRequest, true, |self, access| set_aside(access, &self.topics);
     DeleteRecordsRequest, true, |self, access| {
         access.check_topics(Delete, self.partitions.iter().map(|partition| &partition.topic))
     };
@@ -199,7 +205,12 @@ by_name! {
         let dead_letters = self.set.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty());
         dead_letters.map_or(Ok(()), |topic| access.check(Write, Resource::topic(topic)))
     };
-    DescribeQueueRequest, false, |self, access| access.check(Describe, Resource::group(&self.group_id));
+    DescribeQueueRequest, false, |self, access| {
+        if !self.settings_only {
+            access.check(Describe, Resource::group(&self.group_id))?;
+        }
+        access.check(DescribeConfigs, Resource::group(&self.group_id))
+    };
     // The coordinator leaves out the topics that the caller may not read.
     ListDeadRecordsRequest, false, |self, access| {
         access.check(Describe, Resource::group(&self.group_id))?;
@@ -225,10 +236,12 @@ by_name! {
     EncodeValuesRequest, false, |self, _access| Ok(());
     DeleteSchemaVersionsRequest, true, |self, access| access.check(Delete, Resource::subject(&self.subject));
     ConfigureSubjectRequest, true, |self, access| {
-        match self.subject.is_empty() || self.begin_empty || self.set.is_some_and(|set| set.mode() == v1::SubjectMode::Import) {
-            true => access.check(Alter, Resource::CLUSTER),
-            false => access.check(AlterConfigs, Resource::subject(&self.subject)),
+        let affects_all = self.subject.is_empty() || self.begin_empty;
+        // An import takes ids, which all subjects share.
+        if affects_all || self.set.is_some_and(|set| set.mode() == v1::SubjectMode::Import) {
+            access.check(Alter, Resource::CLUSTER)?;
         }
+        access.check(AlterConfigs, if affects_all { Resource::ALL_SUBJECTS } else { Resource::subject(&self.subject) })
     };
 
     AddOffsetsRequest, false, |self, access| {
@@ -241,10 +254,17 @@ by_name! {
     DescribeTransactionsRequest, false, |self, access| transactions(access, Describe, &self.transactional_ids);
     AbortTransactionRequest, true, |self, access| match &self.partition {
         // This can lose records of a transaction that is alive.
-        Some(_) => access.check(Alter, Resource::CLUSTER),
+        Some(partition) => {
+            access.check(Alter, Resource::CLUSTER)?;
+            access.check(Write, Resource::topic(&partition.topic))
+        }
         None => access.check(Write, Resource::transactional_id(&self.transactional_id)),
     };
-    ResolveTransactionRequest, true, |self, access| access.check(Alter, Resource::CLUSTER);
+    ResolveTransactionRequest, true, |self, access| {
+        access.check(Alter, Resource::CLUSTER)?;
+        // No coordinator knows which topics the transaction has.
+        access.check(Write, Resource::ALL_TOPICS)
+    };
     DescribeProducersRequest, false, |self, access| {
         access.check_topics(Read, self.partitions.iter().map(|partition| &partition.topic))
     };

@@ -1,15 +1,16 @@
-//! The decisions behind [`Access`], the permissions of one call.
+//! Enforces the authorizer's decisions for one call, and writes them to the audit log.
 
-use super::audit::{EndedChange, Origin};
+use super::audit::{Audit, Origin};
 use super::authenticate::{AccessControl, Credential};
+use super::change::Change;
 use super::methods::Method;
 use super::owners::is_owner;
 use super::quota::{Throttle, Use};
-use super::request_text::{AnyRequest, describe};
+use super::request_text::AnyRequest;
+use super::used_rights::UsedRights;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use std::any::Any;
-use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,41 +19,28 @@ use std::time::Duration;
 use thalweg_cluster_logs::caller::{Access, Permissions};
 use thalweg_core::access::{
     AccessImage, Decision, MAX_RESOURCE_NAME_LEN, MAX_SUBJECT_LEN, Operation, Principal, Reader, Resource,
-    ResourceType, TokenId,
+    ResourceType, TokenId, Verdict,
 };
 use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
+use thalweg_core::metadata::MetadataImage;
 use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, MetadataVersion, ProducerId};
+use thalweg_core::{ErrorCode, ProducerId};
 use thalweg_proto::ApiError;
-use thalweg_proto::error::grpc_code;
 use thalweg_runtime::server::RequestConnection;
-use tonic::Code;
-
-/// How many rights a stream remembers. A stream that uses more ends after each change of rules.
-const MAX_USED_RIGHTS: usize = 10_000;
 
 /// A caller whose rights are checked.
 pub struct Limited {
     control: Arc<AccessControl>,
     /// `None`: the caller has no valid one, and the broker only logs that.
     credential: Option<Credential>,
-    is_super_user: bool,
+    /// The caller of that credential, as the authorizer needs it.
+    caller: Option<Reader>,
     address: Option<IpAddr>,
     /// Names the method in the audit log.
     path: Box<str>,
     used: Mutex<UsedRights>,
     /// The last producer id that was found to be the caller's.
     own_producer_id: AtomicI64,
-}
-
-/// The rights that a call has used. They must exist as long as the call.
-#[derive(Debug)]
-struct UsedRights {
-    /// The version of the rules with which all of them were checked.
-    version: MetadataVersion,
-    rights: HashMap<(Operation, ResourceType), HashSet<String>>,
-    len: usize,
 }
 
 /// The methods of [`Access`] that only the broker needs: for credentials, quotas and the audit log.
@@ -87,6 +75,11 @@ pub trait ClientAccess {
 
     /// Begins a call that changes the cluster. The audit log tells how it ends.
     fn begin_change(&self, method: &'static str, request: &dyn AnyRequest) -> Option<Change>;
+
+    /// Counts a connection against the caller's quota.
+    ///
+    /// Errors: `THROTTLED`.
+    fn admit_connection(&self, connection: &RequestConnection) -> Result<(), ApiError>;
 
     /// Counts a call against the caller's quota, and waits until it may begin.
     ///
@@ -140,20 +133,12 @@ impl ClientAccess for Access {
     }
 
     fn deny(&self, message: String) -> ApiError {
-        if let Some(limited) = limited(self) {
-            limited
-                .control
-                .audit()
-                .denied(limited.origin(), Operation::Alter, Resource::CLUSTER, || message.clone());
-        }
+        self.audit_refusal(Operation::Alter, Resource::CLUSTER, &message);
         ApiError::new(ErrorCode::PermissionDenied, message)
     }
 
     fn limited_caller(&self) -> Option<Reader> {
-        let limited = limited(self)?;
-        let Credential { principal, roles, .. } =
-            limited.credential.as_ref().filter(|_| !limited.is_super_user)?;
-        Some(Reader { principal: principal.clone(), roles: roles.clone(), is_super_user: false })
+        limited(self)?.caller.clone().filter(|caller| !caller.is_super_user)
     }
 
     fn foreign_roles(&self) -> &[Principal] {
@@ -174,7 +159,13 @@ impl ClientAccess for Access {
         let Access::Limited(permissions) = self else { return None };
         let permissions: Arc<dyn Any + Send + Sync> = permissions.clone();
         let caller = permissions.downcast().expect(ONLY_LIMITED);
-        Some(Change { caller, method, request: describe(request), code: None })
+        Some(Change::new(caller, method, request))
+    }
+
+    fn admit_connection(&self, connection: &RequestConnection) -> Result<(), ApiError> {
+        let Some(limited) = limited(self) else { return Ok(()) };
+        let admitted = limited.throttle().map_or(Ok(()), |throttle| throttle.admit(connection));
+        admitted.inspect_err(|error| limited.audit().throttled(limited.origin(), error))
     }
 
     async fn begin_call(
@@ -182,14 +173,14 @@ impl ClientAccess for Access {
         method: Method,
         connection: Option<&RequestConnection>,
     ) -> Result<(), ApiError> {
-        if let Some(throttle) = self.throttle() {
-            throttle.begin_call(method, connection).await?;
+        let Some(limited) = limited(self) else { return Ok(()) };
+        if let Some(throttle) = limited.throttle() {
+            let begun = throttle.begin_call(method, connection).await;
+            begun.inspect_err(|error| limited.audit().throttled(limited.origin(), error))?;
         }
-        if method.is_stream()
-            && let Some(limited) = limited(self)
-        {
+        if method.is_stream() {
             // The rights that the stream uses get lines of their own in the audit log.
-            let rule = if limited.is_super_user { SUPER_USER } else { "every caller may open a stream" };
+            let rule = if limited.is_super_user() { SUPER_USER } else { "every caller may open a stream" };
             limited.control.audit().opened(limited.origin(), rule);
         }
         Ok(())
@@ -203,7 +194,15 @@ impl Permissions for Limited {
 
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         !self.control.refuses()
-            || self.control.with_image(|image| self.decide(image, operation, resource)).is_none()
+            || self.control.with_metadata(|image| self.refusal(image, operation, resource)).is_none()
+    }
+
+    fn verdict(&self, operation: Operation, resource: Resource<'_>) -> Verdict {
+        self.control.with_metadata(|image| self.decide(image, operation, resource).verdict())
+    }
+
+    fn audit_refusal(&self, operation: Operation, resource: Resource<'_>, why: &str) {
+        self.audit().denied(self.origin(), operation, resource, || why.to_owned());
     }
 
     fn check_producer(&self, id: ProducerId, topic: &str) -> Result<(), ApiError> {
@@ -229,14 +228,19 @@ impl Permissions for Limited {
     }
 
     fn reader(&self) -> Option<Reader> {
-        if !self.control.refuses() || (self.is_super_user && !self.control.knows_foreign_names()) {
+        if !self.control.refuses() || (self.is_super_user() && !self.control.knows_foreign_names()) {
             return None;
         }
-        self.owner()
+        // A group stores the roles with each member, and a person can have hundreds. The broker checks each delivery
+        // with all of them.
+        let mut reader = self.caller.clone()?;
+        self.control
+            .with_image(|image| reader.roles.retain(|role| image.rules().concern_topics(role.as_str())));
+        Some(reader)
     }
 
     fn owner(&self) -> Option<Reader> {
-        self.credential.as_ref().map(|shown| self.as_reader(shown))
+        self.caller.clone()
     }
 
     fn lost(&self) -> BoxFuture<'_, ApiError> {
@@ -258,52 +262,11 @@ impl Permissions for Limited {
     }
 }
 
-/// A call that changes the cluster. It is noted in the audit log when this is dropped, also if the client has
-/// gone away and nobody waits for the outcome.
-pub struct Change {
-    caller: Arc<Limited>,
-    method: &'static str,
-    request: String,
-    /// The call's status; `None` while it runs.
-    code: Option<Code>,
-}
-
-impl Change {
-    /// The call has ended.
-    pub fn end(mut self, outcome: Result<(), &ApiError>) {
-        self.code = Some(outcome.map_or_else(|error| grpc_code(error.code), |()| Code::Ok));
-    }
-}
-
-impl Drop for Change {
-    fn drop(&mut self) {
-        let Change { caller, method, request, code } = self;
-        let outcome = match code {
-            None => "interrupted".to_owned(),
-            Some(Code::Ok) => "ok".to_owned(),
-            Some(code) => format!("{code:?}"),
-        };
-        let is_refused = code.is_some_and(|code| REFUSALS.contains(&code));
-        let rights = caller.explain_used();
-        let change = EndedChange { method, request, outcome: &outcome, is_refused, rights: &rights };
-        caller.control.audit().changed(caller.origin(), &change);
-    }
-}
-
-/// The statuses of a change that has had no effect. After others, such as a timeout, it may have one.
-const REFUSALS: [Code; 5] = [
-    Code::InvalidArgument,
-    Code::NotFound,
-    Code::AlreadyExists,
-    Code::FailedPrecondition,
-    Code::PermissionDenied,
-];
-
 /// What the audit log names in place of a rule if the caller needs none.
 const SUPER_USER: &str = "super user";
 
 /// How many rights of a call the audit log names.
-const MAX_EXPLAINED: usize = 20;
+const MAX_EXPLAINED: usize = 100;
 
 /// Longer sleeps are split, because the wall clock can jump.
 const MAX_SLEEP_MILLIS: u64 = 60_000;
@@ -322,13 +285,16 @@ impl Limited {
         address: Option<IpAddr>,
         path: &str,
     ) -> Limited {
-        let version = control.with_image(AccessImage::version);
-        let used = UsedRights { version, rights: HashMap::new(), len: 0 };
-        let is_super_user = credential.as_ref().is_some_and(|shown| control.is_super_user(&shown.principal));
+        let used = UsedRights::new(control.with_metadata(|image| image.authorizer().revision()));
+        let caller = credential.as_ref().map(|shown| Reader {
+            principal: shown.principal.clone(),
+            roles: shown.roles.clone(),
+            is_super_user: control.is_super_user(&shown.principal),
+        });
         Limited {
             control,
             credential,
-            is_super_user,
+            caller,
             address,
             path: path.into(),
             used: Mutex::new(used),
@@ -359,22 +325,23 @@ impl Limited {
         }
     }
 
-    fn as_reader(&self, shown: &Credential) -> Reader {
-        // The group stores the roles, and a person can have hundreds.
-        let matter =
-            |role: &&Principal| self.control.with_image(|image| image.rules().concern_topics(role.as_str()));
-        let roles = shown.roles.iter().filter(matter).cloned().collect();
-        Reader { principal: shown.principal.clone(), roles, is_super_user: self.is_super_user }
+    fn is_super_user(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.is_super_user)
     }
 
-    fn origin(&self) -> Origin<'_> {
+    pub(super) fn audit(&self) -> &Audit {
+        self.control.audit()
+    }
+
+    pub(super) fn origin(&self) -> Origin<'_> {
         let token = self.credential.as_ref().map_or("", Credential::id);
         Origin { principal: self.principal(), token, address: self.address, path: &self.path }
     }
 
     /// Whether the producer id is the caller's, or has no owner.
     fn owns(&self, id: ProducerId) -> bool {
-        if !id.has_owner() || self.is_super_user || self.own_producer_id.load(Ordering::Relaxed) == id.get() {
+        if !id.has_owner() || self.is_super_user() || self.own_producer_id.load(Ordering::Relaxed) == id.get()
+        {
             return true;
         }
         let Some(key) = self.control.owners_key() else { return true };
@@ -391,35 +358,27 @@ impl Limited {
     }
 
     /// The rights that the call has used, with the rules that gave them.
-    fn explain_used(&self) -> String {
+    pub(super) fn explain_used(&self) -> String {
         let used = self.used();
         let mut text = String::new();
-        let all = used.rights.iter().flat_map(|((operation, kind), names)| {
-            names.iter().map(|name| (*operation, Resource { kind: *kind, name }))
-        });
-        self.control.with_image(|image| {
-            for (operation, resource) in all.take(MAX_EXPLAINED) {
+        self.control.with_metadata(|image| {
+            for (operation, resource) in used.iter().take(MAX_EXPLAINED) {
                 let separator = if text.is_empty() { "" } else { ", " };
-                let rule = self.rule(image, operation, resource);
+                let rule = self.reason(image, operation, resource);
                 let _ = write!(text, "{separator}{operation} on {resource} ({rule})");
             }
         });
-        if used.len > MAX_EXPLAINED {
-            let _ = write!(text, " and {} more", used.len - MAX_EXPLAINED);
+        if used.count() > MAX_EXPLAINED {
+            let _ = write!(text, " and {} more", used.count() - MAX_EXPLAINED);
         }
         text
     }
 
-    /// The rule that allows or denies this, for the audit log.
-    fn rule(&self, image: &AccessImage, operation: Operation, resource: Resource<'_>) -> String {
-        let decision = match &self.credential {
-            None => return "the caller has no credential".to_owned(),
-            Some(_) if self.is_super_user => return SUPER_USER.to_owned(),
-            Some(shown) => image.decide_with(&shown.principal, &shown.roles, operation, resource),
-        };
-        match decision {
-            Decision::Allowed(rule) | Decision::Denied(Some(rule)) => rule.to_string(),
-            Decision::Denied(None) => "no rule allows it".to_owned(),
+    /// Why this is allowed or denied, for the audit log.
+    fn reason(&self, image: &MetadataImage, operation: Operation, resource: Resource<'_>) -> String {
+        match self.caller {
+            None => "the caller has no credential".to_owned(),
+            Some(_) => self.decide(image, operation, resource).to_string(),
         }
     }
 
@@ -432,61 +391,74 @@ impl Limited {
         // Locked before the rules are read: otherwise `recheck` could see newer rules in between, and a right
         // of the older ones would count as checked with them.
         let mut used = self.used();
-        self.control.with_image(|image| {
-            // A credential expires without a change of the version.
-            if used.version == image.version() && used.contains(operation, resource) && !self.has_expired() {
+        self.control.with_metadata(|image| {
+            let is_cached =
+                used.contains(operation, resource) && used.revision == image.authorizer().revision();
+            // A credential expires without a change of the revision.
+            if is_cached && !self.has_expired() {
                 return Ok(());
             }
-            let refusal = self.decide(image, operation, resource);
+            let refusal = self.refusal(image, operation, resource);
             let is_first_use = refusal.is_none() && used.insert(operation, resource);
             drop(used);
-            let (audit, rule) = (self.control.audit(), || self.rule(image, operation, resource));
             let Some(error) = refusal else {
                 // Calls that change the cluster have a line of their own.
                 if is_first_use && matches!(operation, Operation::Read | Operation::Write) {
-                    audit.allowed(self.origin(), operation, resource, rule);
+                    self.audit().allowed(self.origin(), operation, resource, || {
+                        self.reason(image, operation, resource)
+                    });
                 }
                 return Ok(());
             };
-            match error.code {
-                ErrorCode::PermissionDenied => audit.denied(self.origin(), operation, resource, rule),
-                ErrorCode::AccessChanged => audit.refused_credential(self.address, &error),
-                _ => {}
-            }
+            self.log_refusal(image, operation, resource, &error);
             if refuses { Err(error) } else { Ok(()) }
         })
     }
 
+    fn log_refusal(
+        &self,
+        image: &MetadataImage,
+        operation: Operation,
+        resource: Resource<'_>,
+        error: &ApiError,
+    ) {
+        let reason = || self.reason(image, operation, resource);
+        match error.code {
+            ErrorCode::PermissionDenied => self.audit().denied(self.origin(), operation, resource, reason),
+            ErrorCode::AccessChanged => self.audit().refused_credential(self.address, error),
+            _ => {}
+        }
+    }
+
+    fn decide(&self, image: &MetadataImage, operation: Operation, resource: Resource<'_>) -> Decision {
+        match &self.caller {
+            None => Decision::Denied(None),
+            Some(_) if planted(Bug::TokenIsEnough) => Decision::SuperUser,
+            Some(caller) => image.authorizer().decide(caller, operation, resource),
+        }
+    }
+
     /// Why the caller may not do this; `None` if it may.
-    fn decide(&self, image: &AccessImage, operation: Operation, resource: Resource<'_>) -> Option<ApiError> {
-        // This comes first, so that such a name is never kept, logged or repeated.
-        if let Some(error) = too_long(resource) {
+    fn refusal(
+        &self,
+        image: &MetadataImage,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<ApiError> {
+        // The length comes first, so that such a name is never kept, logged or repeated.
+        if let Some(error) = too_long(resource).or_else(|| self.invalid_credential(image.access())) {
             return Some(error);
         }
-        if let Some(error) = self.invalid_credential(image) {
-            return Some(error);
-        }
-        if self.is_super_user || (self.credential.is_some() && planted(Bug::TokenIsEnough)) {
+        let decision = self.decide(image, operation, resource);
+        if decision.is_allowed() {
             return None;
         }
-        let denied = |who: &dyn fmt::Display| {
-            let message = format!("{who} has no right to {operation} on {resource}");
-            Some(ApiError::new(ErrorCode::PermissionDenied, message))
-        };
-        // It has the records of all topics, whatever the rules say about those.
-        if operation == Operation::Read
-            && resource == Resource::topic(DELAYED_TOPIC)
-            && self.control.has_delayed_topic()
-        {
-            return denied(&"a caller who is no super user");
+        let who = self.principal().map_or("a caller without a credential", Principal::as_str);
+        let mut message = format!("{who} has no right to {operation} on {resource}");
+        if matches!(decision, Decision::InternalTopic(_)) {
+            let _ = write!(message, ": {decision}");
         }
-        match &self.credential {
-            None => denied(&"a caller without a credential"),
-            Some(shown) => match image.decide_with(&shown.principal, &shown.roles, operation, resource) {
-                Decision::Allowed(_) => None,
-                Decision::Denied(_) => denied(&shown.principal),
-            },
-        }
+        Some(ApiError::new(ErrorCode::PermissionDenied, message))
     }
 
     fn has_expired(&self) -> bool {
@@ -511,49 +483,34 @@ impl Limited {
             return None;
         }
         let mut used = self.used();
-        self.control.with_image(|image| {
-            if let Some(error) = self.invalid_credential(image) {
+        self.control.with_metadata(|image| {
+            if let Some(error) = self.invalid_credential(image.access()) {
+                self.audit().refused_credential(self.address, &error);
                 return Some(error);
             }
-            if used.version == image.version() || self.is_super_user {
+            let revision = image.authorizer().revision();
+            if used.revision == revision || self.is_super_user() {
                 return None;
             }
-            let rights = used.rights.iter().flat_map(|((operation, kind), names)| {
-                names.iter().map(|name| (*operation, Resource { kind: *kind, name }))
+            let lost = used.iter().find_map(|(operation, resource)| {
+                let refusal = self.refusal(image, operation, resource);
+                refusal.inspect(|error| self.log_refusal(image, operation, resource, error))
             });
-            let mut lost = rights.filter_map(|(operation, resource)| self.decide(image, operation, resource));
             let changed = || {
                 let message = "the caller's rights have changed; open the stream again";
                 ApiError::new(ErrorCode::AccessChanged, message)
             };
-            match lost.next() {
+            match lost {
                 // With a new stream, the client learns which right is missing, and keeps the others.
-                Some(_) if used.len > 1 => Some(changed()),
+                Some(_) if used.count() > 1 => Some(changed()),
                 Some(error) => Some(error),
-                None if used.len >= MAX_USED_RIGHTS => Some(changed()),
+                None if used.is_full() => Some(changed()),
                 None => {
-                    drop(lost);
-                    used.version = image.version();
+                    used.revision = revision;
                     None
                 }
             }
         })
-    }
-}
-
-impl UsedRights {
-    fn contains(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.rights.get(&(operation, resource.kind)).is_some_and(|names| names.contains(resource.name))
-    }
-
-    /// Remembers a right if there is room. Returns whether it was not remembered before.
-    fn insert(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
-        let is_new = !self.contains(operation, resource);
-        if is_new && self.len < MAX_USED_RIGHTS {
-            self.rights.entry((operation, resource.kind)).or_default().insert(resource.name.to_owned());
-            self.len += 1;
-        }
-        is_new
     }
 }
 

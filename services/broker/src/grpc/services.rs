@@ -117,6 +117,7 @@ service!(impl SchemaService {
         configure_subject(v1::ConfigureSubjectRequest) -> v1::ConfigureSubjectResponse;
         decode_records(v1::DecodeRecordsRequest) -> v1::DecodeRecordsResponse;
         encode_values(v1::EncodeValuesRequest) -> v1::EncodeValuesResponse;
+        describe_registry(v1::DescribeRegistryRequest) -> v1::DescribeRegistryResponse;
     }
 });
 

@@ -225,35 +225,6 @@ impl Admin {
         self.controller.remove_voter(request, time_left(until)).await
     }
 
-    pub async fn list_set_aside(
-        &self,
-        caller: &Caller,
-        request: v1::ListSetAsideRequest,
-    ) -> Result<v1::ListSetAsideResponse, ApiError> {
-        let until = self.local.until(caller.deadline);
-        self.controller.list_set_aside(request, time_left(until)).await
-    }
-
-    pub async fn restore_set_aside(
-        &self,
-        caller: &Caller,
-        request: v1::RestoreSetAsideRequest,
-    ) -> Result<v1::RestoreSetAsideResponse, ApiError> {
-        let until = self.local.until(caller.deadline);
-        let answer = self.controller.restore_set_aside(request, time_left(until)).await?;
-        self.local.wait_applied(answer.metadata_version, until).await?;
-        Ok(answer)
-    }
-
-    pub async fn delete_set_aside(
-        &self,
-        caller: &Caller,
-        request: v1::DeleteSetAsideRequest,
-    ) -> Result<v1::DeleteSetAsideResponse, ApiError> {
-        let until = self.local.until(caller.deadline);
-        self.controller.delete_set_aside(request, time_left(until)).await
-    }
-
     pub async fn describe_features(
         &self,
         caller: &Caller,

@@ -120,6 +120,7 @@ struct NotedChange<'a> {
 impl Drop for NotedChange<'_> {
     fn drop(&mut self) {
         let change = EndedChange {
+            affected: "",
             method: "change_password",
             request: "",
             outcome: self.outcome,

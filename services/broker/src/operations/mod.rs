@@ -12,6 +12,7 @@ mod describe;
 mod login;
 mod queues;
 mod reassignments;
+mod set_aside;
 mod shared_epoch;
 mod stored;
 mod streams;
@@ -219,18 +220,18 @@ async fn checked<R, T, D, W>(
 ) -> Result<Answer<T>, ApiError>
 where
     R: CheckedRequest + AnyRequest,
-    T: FilteredAnswer,
+    T: FilteredAnswer + 'static,
     D: Into<Answer<T>>,
     W: Future<Output = Result<D, ApiError>>,
 {
     let access = &caller.access;
     request.check(access)?;
     let change = if request.is_change() { access.begin_change(name, &request) } else { None };
-    let outcome = work(request).await;
+    let outcome: Result<Answer<T>, ApiError> = work(request).await.map(Into::into);
     if let Some(change) = change {
-        change.end(outcome.as_ref().map(drop));
+        change.end(outcome.as_ref().map(|answer| &answer.message));
     }
-    let mut answer: Answer<T> = outcome?.into();
+    let mut answer = outcome?;
     answer.message.filter(access)?;
     Ok(answer)
 }

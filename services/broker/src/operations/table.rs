@@ -129,4 +129,5 @@ operations! {
     configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse, schemas: Schemas::configure_subject;
     decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse, schemas: Schemas::decode_records;
     encode_values(EncodeValuesRequest) -> EncodeValuesResponse, schemas: Schemas::encode_values;
+    describe_registry(DescribeRegistryRequest) -> DescribeRegistryResponse, schemas: Schemas::describe_registry;
 }

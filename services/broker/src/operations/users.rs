@@ -8,8 +8,9 @@ use std::sync::Arc;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
-    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Overreach, PatternType,
-    Principal, Resource, ResourceType, RoleMember, ScramChange, Token, TokenId, User, token_text,
+    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Operation, Overreach,
+    PatternType, Principal, Reader, Resource, ResourceType, RoleMember, ScramChange, Token, TokenId, User,
+    token_text,
 };
 use thalweg_partition::errors;
 use thalweg_proto::access::{
@@ -35,6 +36,7 @@ pub struct Users {
 impl Users {
     /// Makes the changes, and waits until they are in force on this broker.
     pub(super) async fn apply(&self, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
+        let before = self.image();
         let version = self.controller.change_access(changes, time_left(until)).await?;
         let mut versions = self.local.engine.metadata.watch();
         let applied = tokio::select! {
@@ -45,6 +47,10 @@ impl Users {
         for change in changes {
             if let AccessChange::AddToken(token) | AccessChange::AddLogin(Login { token, .. }) = change {
                 self.access.audit().created(token);
+            } else if let AccessChange::RemoveToken(id) = change
+                && let Some(token) = before.token(id.as_str())
+            {
+                self.access.audit().deleted(token);
             }
         }
         if applied {
@@ -67,13 +73,15 @@ impl Users {
             let message = "the controllers do not confirm this broker's access rules; try again";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
         }
+        let image = self.local.engine.metadata.snapshot();
         let checked =
-            self.image().check_reach(&caller, changes, |principal| self.access.is_reserved(principal));
+            image.authorizer().check_reach(&caller, changes, |principal| self.access.is_reserved(principal));
         checked.map_err(|overreach| {
             access.deny(match overreach {
                 Overreach::SuperUser(user) => {
                     format!("only a super user may make changes for {user}")
                 }
+                Overreach::Quota => "only a caller with all rights may raise a limit above its own quota".to_owned(),
                 Overreach::Right(rule) => format!(
                     "the change, or the user or role that it affects, has a right that the caller lacks; it would need: {rule}"
                 ),
@@ -374,22 +382,36 @@ impl Users {
         let operation = operation(request.operation).ok_or_else(|| unset("operation"))?;
         let kind = resource_type(request.resource_type).ok_or_else(|| unset("resource_type"))?;
         let name = if kind == ResourceType::Cluster { "" } else { &request.resource_name };
+        let resource = Resource { kind, name };
+        if request.enforce {
+            if !request.principal.is_empty() {
+                return Err(ApiError::invalid(
+                    "principal",
+                    "with `enforce`, a caller can only ask about itself",
+                ));
+            }
+            access.check(operation, resource)?;
+            return Ok(v1::CheckAccessResponse { allowed: true, ..Default::default() });
+        }
         let who = selected(&request.principal, "principal")?.or_else(|| access.principal().cloned());
         let who =
             who.ok_or_else(|| ApiError::invalid("principal", "name one: this broker does not know you"))?;
-        if self.access.is_super_user(&who) {
-            let answer = v1::CheckAccessResponse { allowed: true, rule: None, is_super_user: true };
-            return Ok(answer);
-        }
+        let is_super_user = self.access.is_super_user(&who);
         let roles = if access.principal() == Some(&who) { access.foreign_roles() } else { &[] };
-        let decision = self.image().decide_with(&who, roles, operation, Resource { kind, name });
-        let allowed = decision.is_allowed();
-        let rule = match decision {
-            Decision::Allowed(rule) => Some(rule),
-            Decision::Denied(rule) => rule,
-        };
-        let rule = rule.as_ref().map(rule_to_proto);
-        Ok(v1::CheckAccessResponse { allowed, rule, is_super_user: false })
+        let who = Reader { principal: who, roles: roles.to_vec(), is_super_user };
+        let decision = self.local.engine.metadata.image().authorizer().decide(&who, operation, resource);
+        let mut reason = decision.to_string();
+        if decision == Decision::Denied(None) && (operation, kind) == (Operation::Read, ResourceType::Subject)
+        {
+            reason.push_str(", except for versions that a readable schema references");
+        }
+        Ok(v1::CheckAccessResponse {
+            allowed: decision.is_allowed(),
+            rule: decision.rule().map(rule_to_proto),
+            is_super_user,
+            reason,
+            is_enforced: self.access.refuses(),
+        })
     }
 
     pub async fn describe_caller(
@@ -432,7 +454,7 @@ impl Users {
             }
         }
         if let Some(noted) = noted {
-            noted.end(outcome.as_ref().copied());
+            noted.end(outcome.as_ref());
         }
         outcome.map(|()| answer)
     }

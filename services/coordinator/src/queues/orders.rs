@@ -6,9 +6,8 @@ use crate::node::Node;
 use crate::shard::{QueueOrder, QueueResult, ShardCall};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::{Operation, Reader, Resource};
+use thalweg_core::access::Reader;
 use thalweg_core::group::GroupId;
-use thalweg_core::metadata::MetadataImage;
 use thalweg_core::queue::{CopyOrder, Order, ScanOrder, ScanResult};
 use thalweg_core::{PartitionId, TopicPartition};
 use thalweg_proto::ApiError;
@@ -70,7 +69,7 @@ async fn copy(
     owner: Option<&Reader>,
 ) -> Result<i64, String> {
     if let Some(owner) = owner {
-        check_rights(&node.metadata.image(), owner, order)?;
+        node.copy_rights.check(&node.metadata.image(), group, owner, order)?;
     }
     let request = internal::CopyDeadLettersRequest {
         group_id: group.to_string(),
@@ -83,26 +82,6 @@ async fn copy(
         client.copy_dead_letters(request).await
     });
     Ok(answer.await?.next_offset)
-}
-
-/// A copy is made in the name of the caller who has named the topic, if a broker requires access control.
-fn check_rights(image: &MetadataImage, owner: &Reader, order: &CopyOrder) -> Result<(), String> {
-    if owner.is_super_user || !image.brokers().any(|broker| broker.requires_access) {
-        return Ok(());
-    }
-    if *owner == Reader::unknown() {
-        return Err("the dead-letter topic was named without a credential; name it again".to_owned());
-    }
-    for (operation, topic) in [(Operation::Read, &order.topic), (Operation::Write, &order.to)] {
-        let resource = Resource::topic(topic.as_str());
-        if !image.access().decide_with(&owner.principal, &owner.roles, operation, resource).is_allowed() {
-            return Err(format!(
-                "{}, who has named the dead-letter topic, has no right to {operation} on {resource}",
-                owner.principal
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Calls the leader of a partition, which may hold the call for `wait`. Gives up when the partition gets another leader.

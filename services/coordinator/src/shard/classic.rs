@@ -5,7 +5,7 @@ use super::{CallId, ClientOfCall, ImageTopics, Now, Output, Shard, has_kafka_val
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::access::Reader;
+use thalweg_core::access::{OWNED_BY_OTHER, Reader};
 use thalweg_core::group::classic::{
     Answer, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember, ClassicRefusal, ConsumerAssignment, Effects,
     Join, Limits, Sender,
@@ -21,7 +21,7 @@ use thalweg_proto::v1;
 /// The most bytes of the protocols and assignments of one group.
 const MAX_GROUP_BYTES: usize = 8 << 20;
 /// The most bytes of the protocols and assignments of all groups of a shard.
-const MAX_SHARD_BYTES: usize = 64 << 20;
+pub(super) const MAX_SHARD_BYTES: usize = 64 << 20;
 /// The longest name of a protocol or of its type, in bytes.
 const MAX_NAME_BYTES: usize = 249;
 
@@ -58,13 +58,12 @@ impl Shard {
         };
         let step = request.step.ok_or_else(|| wire::invalid("step", "it is missing"))?;
         let is_own = |caller| self.check_owner(&id, caller, sender.member, sender.instance).is_ok();
+        let has_other_owner = !client.reader.as_ref().is_none_or(is_own);
         let is_mixed = !self.group(&id).members.is_empty();
         let refusal = match step {
             // A client that has no member id cannot recover from an unknown one.
-            Step::Join(_) if sender.member.is_empty() && !client.reader.as_ref().is_none_or(is_own) => {
-                Refused::FencedInstance
-            }
-            _ if !client.reader.as_ref().is_none_or(is_own) => Refused::UnknownMember,
+            Step::Join(_) if sender.member.is_empty() && has_other_owner => Refused::FencedInstance,
+            _ if has_other_owner => Refused::UnknownMember,
             Step::Join(join) => match self.refuse_join(&id, &join, topics) {
                 Some(refusal) => refusal,
                 None => {
@@ -115,7 +114,11 @@ impl Shard {
         self.answer(
             &id,
             call,
-            Ok(Reply::Classic(ClassicReply { refusal: refusal.into(), ..Default::default() })),
+            Ok(Reply::Classic(ClassicReply {
+                refusal: refusal.into(),
+                has_other_owner,
+                ..Default::default()
+            })),
             out,
         );
         Ok(())
@@ -144,11 +147,7 @@ impl Shard {
         instance: Option<&InstanceId>,
     ) -> Result<(), Refusal> {
         if self.classic_members(id).is_some_and(|classic| !classic.may_act_as(caller, member, instance)) {
-            return Err(Refusal::field(
-                ErrorCode::UnknownMember,
-                "member_id",
-                "the member belongs to another principal",
-            ));
+            return Err(Refusal::field(ErrorCode::UnknownMember, "member_id", OWNED_BY_OTHER));
         }
         let group = self.group(id);
         let by_instance = instance.and_then(|instance| group.instances.get(instance)).map(MemberId::as_str);

@@ -169,7 +169,7 @@ impl Shard {
                 }
             }
             // Most changes concern leaders and ISRs, which do not matter to groups.
-            let same_rights = image.access().version() == before.access().version();
+            let same_rights = image.authorizer().revision() == before.authorizer().revision();
             if changes.removed.is_empty() && changed.is_empty() && same_rights {
                 return;
             }

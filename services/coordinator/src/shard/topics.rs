@@ -144,12 +144,7 @@ impl TopicLookup for ClusterTopics {
 
     fn may_read(&self, reader: &Reader, topic: &TopicName) -> bool {
         let topic = Resource::topic(topic.as_str());
-        reader.is_super_user
-            || self
-                .image
-                .access()
-                .decide_with(&reader.principal, &reader.roles, Operation::Read, topic)
-                .is_allowed()
+        self.image.authorizer().decide(reader, Operation::Read, topic).is_allowed()
     }
 }
 

@@ -30,7 +30,9 @@ impl ClusterLogs {
         request: v1::ProduceRequest,
     ) -> CallFuture<'_, v1::ProduceResponse> {
         match caller.source {
-            Source::Client => Box::pin(forward::produce::produce(self, request, caller.deadline)),
+            Source::Client => {
+                Box::pin(forward::produce::produce_as(self, caller.access.clone(), request, caller.deadline))
+            }
             Source::Server { .. } => {
                 Box::pin(produce::unary::produce(&self.writes, request, Writer::of(caller), caller.deadline))
             }

@@ -20,6 +20,19 @@ use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
+/// Serves the call of a client whose right to write is checked.
+pub async fn produce_as(
+    logs: &ClusterLogs,
+    access: Access,
+    request: v1::ProduceRequest,
+    deadline: Option<Instant>,
+) -> Result<v1::ProduceResponse, ApiError> {
+    if !has_no_answer(&request) && admission::needs_callers_rights(&logs.writes, &access, &request.topic) {
+        admission::validate_request(&logs.writes, &access, &request).await?;
+    }
+    produce(logs, request, deadline).await
+}
+
 /// Serves one call. `deadline` is the time by which the answer must leave, if the call has a deadline.
 pub async fn produce(
     logs: &ClusterLogs,

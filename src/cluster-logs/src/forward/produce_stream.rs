@@ -69,7 +69,8 @@ pub fn serve(
 /// A request, and the result of its early validation. `None` if it has needed none.
 type Incoming = (v1::ProduceStreamRequest, Result<Option<Validated>, ApiError>);
 
-/// Validates the requests that may be split. A request holds up the ones behind it.
+/// Validates the requests that may be split, or that need the caller's rights. A request holds up the ones
+/// behind it.
 fn validate_early(
     logs: Arc<ClusterLogs>,
     access: Access,
@@ -82,9 +83,9 @@ fn validate_early(
             let (logs, access) = &*shared;
             let mut result = Ok(None);
             if let Some(produce) = &request.produce
-                && needs_early_validation(produce)
                 && logs.writes.hooks.validator.is_required(&produce.topic)
-                && !is_local(logs, produce)
+                && ((needs_early_validation(produce) && !is_local(logs, produce))
+                    || admission::needs_callers_rights(&logs.writes, access, &produce.topic))
             {
                 result = admission::validate_request(&logs.writes, access, produce).await.map(Some);
             }

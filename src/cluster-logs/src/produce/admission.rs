@@ -25,7 +25,7 @@ use crate::transaction::Transaction;
 use bytes::Bytes;
 use opentelemetry::trace::SpanContext;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::{Operation, Resource, Verdict};
 use thalweg_core::batch::{Limits, ValidBatch};
 use thalweg_core::transaction::BatchToWrite;
 use thalweg_core::{ErrorCode, Moment, Offset, Timestamp};
@@ -64,6 +64,14 @@ async fn validate(
         validator.validate(access, topic, payload).await?;
     }
     Ok(Validated(()))
+}
+
+/// Whether the broker that the client has called must validate its records, because a rule denies the client a
+/// schema. A leader does not know the client, and would name the schema's fields in its refusal.
+pub fn needs_callers_rights(writes: &Writes, access: &Access, topic: &str) -> bool {
+    matches!(access, Access::Limited(_))
+        && writes.hooks.validator.is_required(topic)
+        && access.verdict(Operation::Read, Resource::ALL_SUBJECTS) == Verdict::Denied
 }
 
 /// Validates the records of a request. A request without records is refused later.

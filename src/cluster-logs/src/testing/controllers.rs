@@ -15,7 +15,7 @@ use thalweg_core::metadata::command::{
 use thalweg_core::metadata::image::FEATURE_LEVEL;
 use thalweg_core::metadata::limits::PRODUCER_ID_BLOCK;
 use thalweg_core::metadata::shards::{
-    DELAYED_TOPIC, FIXED_SETTINGS, INTERNAL_TOPICS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC,
+    DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
 };
 use thalweg_core::metadata::{Command, Endpoint, LeadershipId, Response, dry_run};
 use thalweg_core::{BrokerId, Clock, ClusterId, MetadataVersion, Timestamp, TopicId, TopicName};
@@ -97,7 +97,7 @@ impl MemoryControllers {
             placement: PlacementSpec::Counts { partitions, replication_factor: 1 },
             overrides: settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
             seed: 0,
-            internal: INTERNAL_TOPICS.contains(&name),
+            internal: is_reserved(name),
         }));
         id
     }

@@ -6,7 +6,7 @@ use crate::hooks::{DelayStore, EarlyMarkers, JoinMode, RecordValidator, Transact
 use crate::transaction::Transaction;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Principal, Reader, Resource};
+use thalweg_core::access::{Operation, Principal, Reader, Resource, Verdict};
 use thalweg_core::{ErrorCode, ProducerId};
 use thalweg_proto::internal::v1::{JoinTransactionReply, LeaderMarkers, StoreDelayedRequest};
 use thalweg_proto::v1::produce_request::Payload;
@@ -40,6 +40,12 @@ impl Permissions for Denied {
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         operation != self.operation || resource != self.resource
     }
+
+    fn verdict(&self, operation: Operation, resource: Resource<'_>) -> Verdict {
+        if self.may(operation, resource) { Verdict::Allowed } else { Verdict::Denied }
+    }
+
+    fn audit_refusal(&self, _: Operation, _: Resource<'_>, _: &str) {}
 
     fn check_producer(&self, _: ProducerId, _: &str) -> Result<(), ApiError> {
         Ok(())

@@ -13,7 +13,7 @@ use thalweg_cluster_logs::testing::{
 };
 use thalweg_cluster_logs::{CallFuture, ClusterLogs, Logs};
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::shards::INTERNAL_TOPICS;
+use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId};
 use thalweg_partition::append::Acks;
@@ -195,7 +195,7 @@ async fn every_route_validates_its_records() {
 
 #[tokio::test(start_paused = true)]
 async fn no_route_reaches_an_internal_topic() {
-    for topic in INTERNAL_TOPICS {
+    for topic in INTERNAL_TOPICS.map(|topic| topic.name) {
         for route in routes() {
             let written = write(route, client(), topic).await;
             assert_eq!(written, (Err(ErrorCode::PolicyViolation), Offset(0)), "{route:?} to {topic}");

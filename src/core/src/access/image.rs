@@ -2,9 +2,9 @@
 
 use super::logins::Logins;
 use super::{
-    AccessRule, AccessRules, Decision, Login, MAX_ACCESS_CHANGES, MAX_LABEL_LEN, MAX_LOGIN_MILLIS,
-    MAX_QUOTAS, MAX_ROLE_MEMBERS, MAX_ROLES_OF_PRINCIPAL, MAX_RULES, MAX_TOKENS, MAX_USERS, MIN_BYTE_RATE,
-    Operation, Principal, Quota, Resource, Restoring, RoleMember, ScramChange, Token, TokenId, User,
+    AccessRule, AccessRules, Login, MAX_ACCESS_CHANGES, MAX_LABEL_LEN, MAX_LOGIN_MILLIS, MAX_QUOTAS,
+    MAX_ROLE_MEMBERS, MAX_ROLES_OF_PRINCIPAL, MAX_RULES, MAX_TOKENS, MAX_USERS, MIN_BYTE_RATE, Operation,
+    Principal, Quota, Restoring, RoleMember, ScramChange, Token, TokenId, User,
 };
 use crate::metadata::Refusal;
 use crate::{ErrorCode, MetadataVersion};
@@ -159,23 +159,6 @@ impl AccessImage {
         self.roles.iter().flat_map(|(principal, roles)| {
             roles.iter().map(|role| RoleMember { role: role.clone(), principal: principal.clone() })
         })
-    }
-
-    /// Decides whether a caller may do something with a resource.
-    pub fn decide(&self, caller: &str, operation: Operation, resource: Resource<'_>) -> Decision {
-        let roles = self.roles_of(caller).map(Principal::as_str);
-        self.rules.decide([caller, Principal::EVERYONE].into_iter().chain(roles), operation, resource)
-    }
-
-    /// Like [`decide`](Self::decide), for a caller whose credential gives it further `roles`.
-    pub fn decide_with(
-        &self,
-        caller: &Principal,
-        roles: &[Principal],
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> Decision {
-        self.rules.decide(self.names_of(caller, roles), operation, resource)
     }
 
     /// All principals whose rules apply to a caller.

@@ -1,5 +1,5 @@
 //! Who may do what, and how much: principals, users, roles, access rules, tokens and quotas. The rules work
-//! as Kafka's ACLs do, without hosts.
+//! as Kafka's ACLs do, without hosts. Only the [`Authorizer`] evaluates them.
 //!
 //! ```text
 //!   no rule applies               denied
@@ -7,6 +7,10 @@
 //!   one rule denies               denied, whatever the others say
 //! ```
 
+mod authorizer;
+#[cfg(test)]
+mod authorizer_tests;
+mod decision;
 mod image;
 mod logins;
 mod principal;
@@ -25,15 +29,17 @@ mod text;
 mod token;
 mod user;
 
+pub use authorizer::{Authorizer, Revision, SUBJECT_SUFFIXES};
+pub use decision::{Decision, Verdict};
 pub(crate) use image::StoredAccess;
 pub use image::{AccessChange, AccessImage};
 pub use principal::{Principal, PrincipalError};
 pub use quota::{MIN_BYTE_RATE, Quota};
 pub use reach::Overreach;
-pub use reader::Reader;
+pub use reader::{OWNED_BY_OTHER, Reader};
 pub use restore::{AccessRestore, AccessStamp, BEING_RESTORED, Restoring, SET_ASIDE_ACCESS};
 pub use rule::{AccessRule, Operation, PatternType, Resource, ResourceType, RoleMember};
-pub use rules::{AccessRules, Decision};
+pub use rules::AccessRules;
 pub use scram::{SCRAM_ITERATIONS, SaltedPassword, ScramChange, ScramKeys, ScramMechanism};
 pub use text::{OperationError, ResourcePattern, ResourcePatternError};
 pub use token::{Token, TokenId, TokenIdError, bearer_token, token_id, token_text};
@@ -64,3 +70,6 @@ pub const MAX_RESOURCE_NAME_LEN: usize = 249;
 pub const MAX_SUBJECT_LEN: usize = 512;
 /// The maximum length of a token's label, in bytes.
 pub const MAX_LABEL_LEN: usize = 256;
+/// New schemas get the ids above the highest one. So an import of a higher id than this needs the right to write all
+/// subjects, or one team could use up the ids of all.
+pub const MAX_FREELY_IMPORTED_ID: i32 = 1 << 30;

@@ -28,6 +28,12 @@ impl Quota {
         Quota { principal, bytes_in: 0, bytes_out: 0, calls: 0, connections: 0 }
     }
 
+    /// The limits of a quota as numbers that can be compared: no limit is the highest number.
+    pub(super) fn limits(quota: Option<&Quota>) -> [u64; 4] {
+        let limits = quota.map(|quota| [quota.bytes_in, quota.bytes_out, quota.calls, quota.connections]);
+        limits.unwrap_or_default().map(|limit| if limit == 0 { u64::MAX } else { limit })
+    }
+
     /// Whether nothing is limited.
     pub fn is_unlimited(&self) -> bool {
         self.bytes_in == 0 && self.bytes_out == 0 && self.calls == 0 && self.connections == 0

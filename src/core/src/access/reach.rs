@@ -1,11 +1,16 @@
 //! Compares rights, so that nobody hands out or changes more than they have.
 //!
 //! Rules select infinitely many names, but only a few names can tell two sets of rights apart: one for each
-//! rule that gives a right, and one for each denial that the holder has.
+//! rule that gives a right, one for each denial that the holder has, and the subjects of such topics.
 
-use super::{AccessChange, AccessImage, AccessRule, AccessRules, Operation, PatternType, Principal, Reader};
-use super::{ResourcePattern, ResourceType};
+use super::authorizer::Rights;
+use super::{AccessChange, AccessRule, AccessRules, Authorizer, Operation, PatternType, Principal, Reader};
+use super::{Quota, Resource, ResourcePattern, ResourceType, SUBJECT_SUFFIXES};
+use crate::metadata::features::SCHEMAS_LEVEL;
 use std::collections::BTreeSet;
+
+/// After a prefix, this stands for the names that no longer rule selects.
+const ANY_REST: char = char::MAX;
 
 /// Why a caller may not make a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,9 +19,11 @@ pub enum Overreach {
     SuperUser(Principal),
     /// The change concerns this right, which the caller lacks. The rule names the caller.
     Right(AccessRule),
+    /// The change raises a limit above the caller's own quota, which needs all rights.
+    Quota,
 }
 
-impl AccessImage {
+impl Authorizer<'_> {
     /// Checks that changes concern only rights that the caller has. That holds for rules that are added or
     /// removed, for the rules of roles, and for all rights of a principal whose credentials or quota change, or that
     /// loses a right. What takes something from everyone needs all rights.
@@ -46,69 +53,135 @@ impl AccessImage {
                 }
                 AccessChange::AddMember(member) | AccessChange::RemoveMember(member) => {
                     roles.insert(&member.role);
-                    let denies = || self.rules().of(member.role.as_str()).any(|rule| rule.deny);
+                    let denies = || self.access.rules().of(member.role.as_str()).any(|rule| rule.deny);
                     let weakens = matches!(change, AccessChange::RemoveMember(_)) || denies();
                     users.extend(weakens.then_some(&member.principal));
                 }
                 AccessChange::RemoveToken(id) => {
-                    users.extend(self.token(id.as_str()).map(|one| &one.principal))
+                    users.extend(self.access.token(id.as_str()).map(|one| &one.principal))
                 }
                 AccessChange::SetQuota(quota) => {
                     // Only its token tells which roles a caller of an identity provider has.
                     concerns_everyone |=
                         !quota.principal.is_caller() || quota.principal.as_str().starts_with("oidc:");
                     users.insert(&quota.principal);
+                    if self.exceeds_own_quota(caller, quota)
+                        && self.check_gives(caller, self.all_rights(caller)).is_err()
+                    {
+                        return Err(Overreach::Quota);
+                    }
                 }
                 change => users.extend(change.principals()),
             }
         }
-        named.extend(roles.into_iter().flat_map(|role| self.rules().of(role.as_str())));
+        named.extend(roles.into_iter().flat_map(|role| self.access.rules().of(role.as_str())));
         // A rule that denies something to a role takes it from the members.
         let denied: BTreeSet<_> = changes.iter().filter_map(denied_role).collect();
         let members: Vec<_> = match denied.is_empty() {
             true => Vec::new(),
-            false => self.members().filter(|member| denied.contains(&member.role)).collect(),
+            false => self.access.members().filter(|member| denied.contains(&member.role)).collect(),
         };
         users.extend(members.iter().map(|member| &member.principal));
         if concerns_everyone {
-            named.extend(all_rights(&caller.principal));
+            named.extend(self.all_rights(caller));
         }
-        let mut given = AccessRules::default();
-        for rule in named {
-            given.insert(&AccessRule { principal: caller.principal.clone(), deny: false, ..rule });
-        }
-        self.check_covers(caller, &given, &[caller.principal.as_str()])?;
+        self.check_gives(caller, named)?;
         for user in users {
             if is_super_user(user) {
                 return Err(Overreach::SuperUser(user.clone()));
             }
-            self.check_covers(caller, self.rules(), &self.names_of(user, &[]).collect::<Vec<_>>())?;
+            self.check_covers(caller, &self.rights_of(&user.clone().into()))?;
         }
         Ok(())
     }
 
-    /// Checks that the caller may do all that `rules` allow to `others` together.
-    fn check_covers(&self, caller: &Reader, rules: &AccessRules, others: &[&str]) -> Result<(), Overreach> {
-        let own: Vec<&str> = self.names_of(&caller.principal, &caller.roles).collect();
-        let allowing = others.iter().flat_map(|other| rules.of(other)).filter(|rule| !rule.deny);
-        let denying = own.iter().flat_map(|name| self.rules().of(name)).filter(|rule| rule.deny);
+    /// Whether a new quota raises a limit above the caller's own.
+    fn exceeds_own_quota(&self, caller: &Reader, new: &Quota) -> bool {
+        let limits_of = |principal| Quota::limits(self.access.quota_of(principal));
+        let own = limits_of(caller.principal.as_str());
+        let before = limits_of(new.principal.as_str());
+        // Without a quota of its own, a principal has that of everyone.
+        let after =
+            if new.is_unlimited() { limits_of(Principal::EVERYONE) } else { Quota::limits(Some(new)) };
+        (0..after.len()).any(|limit| after[limit] > before[limit].max(own[limit]))
+    }
+
+    /// The rules that allow everything.
+    fn all_rights(&self, caller: &Reader) -> BTreeSet<AccessRule> {
+        use ResourceType::{Cluster, Group, Subject, Topic, TransactionalId};
+        let subjects = (self.metadata.feature_level() >= SCHEMAS_LEVEL).then_some(Subject);
+        let rule = |kind| {
+            let name = if kind == Cluster { "" } else { "*" };
+            let pattern = ResourcePattern { kind, pattern: PatternType::Literal, name: name.to_owned() };
+            pattern.rule(&caller.principal, Operation::All, false)
+        };
+        [Topic, Group, TransactionalId, Cluster].into_iter().chain(subjects).map(rule).collect()
+    }
+
+    /// Checks that the caller has all rights that these rules allow or deny.
+    fn check_gives(&self, caller: &Reader, rules: BTreeSet<AccessRule>) -> Result<(), Overreach> {
+        let mut given = AccessRules::default();
+        for rule in rules {
+            given.insert(&AccessRule { principal: caller.principal.clone(), deny: false, ..rule });
+        }
+        let principals = vec![caller.principal.as_str()];
+        self.check_covers(caller, &Rights { rules: &given, principals, metadata: self.metadata })
+    }
+
+    /// Checks that the caller has all rights of `other`.
+    fn check_covers(&self, caller: &Reader, other: &Rights<'_>) -> Result<(), Overreach> {
+        let own = self.rights_of(caller);
+        let allowing = other.all_rules().filter(|rule| !rule.deny);
+        let denying = own.all_rules().filter(|rule| rule.deny);
         let patterns: BTreeSet<ResourcePattern> = allowing.chain(denying).map(pattern_of).collect();
-        for pattern in patterns {
-            let exists = |operation: &Operation| {
-                *operation != Operation::All
-                    && operation.has_effect()
-                    && (!operation.is_for_cluster() || pattern.kind == ResourceType::Cluster)
-            };
+        let check = |pattern: &ResourcePattern, name: &str| {
+            let resource = Resource { kind: pattern.kind, name };
             let is_missing = |operation: &Operation| {
-                rules.allows_pattern(others, *operation, &pattern)
-                    && !self.rules().allows_pattern(&own, *operation, &pattern)
+                other.can_have(*operation, resource) && !own.decide(*operation, resource).is_allowed()
             };
-            if let Some(operation) = Operation::EACH.into_iter().filter(exists).find(is_missing) {
-                return Err(Overreach::Right(pattern.rule(&caller.principal, operation, false)));
+            match operations_of(pattern.kind).find(is_missing) {
+                Some(operation) => Err(Overreach::Right(pattern.rule(&caller.principal, operation, false))),
+                None => Ok(()),
             }
+        };
+        for pattern in &patterns {
+            check(pattern, &pattern.example())?;
+        }
+        for subject in patterns.iter().flat_map(ResourcePattern::subjects_of_topics) {
+            let (pattern, name) = match subject.split_once(ANY_REST) {
+                Some((prefix, _)) => (PatternType::Prefixed, prefix),
+                None => (PatternType::Literal, subject.as_str()),
+            };
+            check(
+                &ResourcePattern { kind: ResourceType::Subject, pattern, name: name.to_owned() },
+                &subject,
+            )?;
         }
         Ok(())
     }
+}
+
+impl Rights<'_> {
+    fn all_rules(&self) -> impl Iterator<Item = AccessRule> {
+        self.principals.iter().flat_map(|principal| self.rules.of(principal))
+    }
+
+    /// Whether the right exists, or would after the removal of a denial for another resource.
+    fn can_have(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        match self.protected_topic(operation, resource) {
+            Some(_) => self.rules.decide_by_name(&self.principals, operation, resource).is_allowed(),
+            None => self.decide(operation, resource).is_allowed(),
+        }
+    }
+}
+
+/// The operations that can matter for a kind of resource.
+fn operations_of(kind: ResourceType) -> impl Iterator<Item = Operation> {
+    Operation::EACH.into_iter().filter(move |operation| match operation {
+        Operation::All => false,
+        Operation::Operate => matches!(kind, ResourceType::Cluster | ResourceType::Topic),
+        other => other.has_effect(),
+    })
 }
 
 fn denied_role(change: &AccessChange) -> Option<&Principal> {
@@ -118,28 +191,37 @@ fn denied_role(change: &AccessChange) -> Option<&Principal> {
     }
 }
 
-/// The rules that allow everything.
-fn all_rights(principal: &Principal) -> [AccessRule; 4] {
-    let kinds =
-        [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId, ResourceType::Cluster];
-    kinds.map(|kind| {
-        let name = if kind == ResourceType::Cluster { "" } else { "*" };
-        ResourcePattern { kind, pattern: PatternType::Literal, name: name.to_owned() }.rule(
-            principal,
-            Operation::All,
-            false,
-        )
-    })
-}
-
 fn pattern_of(rule: AccessRule) -> ResourcePattern {
     let AccessRule { resource_type: kind, pattern_type: pattern, name, .. } = rule;
     ResourcePattern { kind, pattern, name }
 }
 
 impl ResourcePattern {
+    /// A name that this pattern selects, and no narrower one.
+    fn example(&self) -> String {
+        self.prefix().map_or_else(|| self.name.clone(), |prefix| format!("{prefix}{ANY_REST}"))
+    }
+
+    /// Examples of the subjects that belong to a topic, and whose rights this pattern can affect.
+    fn subjects_of_topics(&self) -> Vec<String> {
+        let mut subjects = Vec::new();
+        for suffix in SUBJECT_SUFFIXES {
+            match (self.kind, self.prefix()) {
+                (ResourceType::Topic, _) => subjects.push(self.example() + suffix),
+                (ResourceType::Subject, Some(prefix)) => {
+                    subjects.push(self.example() + suffix);
+                    // The prefix can end within the suffix, as in `orders-`.
+                    let completed = (1..=suffix.len()).map(|at| format!("{prefix}{}", &suffix[at..]));
+                    subjects.extend(completed.filter(|subject| subject.ends_with(suffix)));
+                }
+                _ => {}
+            }
+        }
+        subjects
+    }
+
     /// The text with which all selected names begin. `None` if the pattern selects a single name.
-    pub(super) fn prefix(&self) -> Option<&str> {
+    fn prefix(&self) -> Option<&str> {
         match self.pattern {
             PatternType::Prefixed => Some(&self.name),
             PatternType::Literal => (self.name == "*").then_some(""),

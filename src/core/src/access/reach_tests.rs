@@ -24,10 +24,11 @@ fn member(role: &str, principal: &str) -> RoleMember {
 /// Why `user:a` may not make the change; empty if it may.
 fn refusal(image: &AccessImage, change: AccessChange) -> String {
     let caller = Principal::user("a").unwrap().into();
-    match image.check_reach(&caller, &[change], |user| user.as_str() == "user:admin") {
+    match image.authorizer().check_reach(&caller, &[change], |user| user.as_str() == "user:admin") {
         Ok(()) => String::new(),
         Err(Overreach::SuperUser(user)) => user.to_string(),
         Err(Overreach::Right(right)) => right.to_string(),
+        Err(Overreach::Quota) => "quota".to_owned(),
     }
 }
 
@@ -61,6 +62,46 @@ fn a_change_concerns_only_rights_that_its_maker_has() {
     assert_eq!(create("user:boss"), "allow user:a read on all topics");
     assert_eq!(create("user:admin"), "user:admin");
     assert_ne!(refusal(&image, AccessChange::RemoveMember(member("role:guests", "user:a"))), "");
+}
+
+#[test]
+fn no_implied_right_or_internal_topic_is_handed_out_past_a_denial() {
+    let image = image(&[
+        "allow user:a all topic literal *",
+        "allow user:a alter cluster literal -",
+        "deny user:a read subject prefixed pay",
+        "deny user:a read subject prefixed orders-v",
+        "deny user:a alter topic literal secrets",
+        "allow user:monitor read topic literal __consumer_offsets",
+        "deny user:monitor read topic literal shop",
+    ]);
+    let add = |text: &str| refusal(&image, AccessChange::AddRule(rule(text)));
+    assert_eq!(add("allow user:b read topic prefixed shop"), "");
+    assert_eq!(add("allow user:b read subject literal shop-value"), "");
+    assert!(add("allow user:b read topic literal pay-wages").contains(r#"subject "pay-wages-key""#));
+    assert!(add("allow user:b write topic prefixed p").contains(r#"subjects that begin with "pay""#));
+    assert!(add("allow user:b read topic prefixed ord").contains("orders-v"));
+    assert!(add("allow user:b operate cluster literal -").contains("secrets"));
+    assert!(add("allow user:a read topic literal __schemas").contains("__schemas"));
+    assert!(refusal(&image, AccessChange::AddToken(token("user:monitor"))).contains("__consumer_offsets"));
+}
+
+#[test]
+fn nobody_raises_a_quota_above_their_own() {
+    let quota = |principal: &str, calls| {
+        AccessChange::SetQuota(Quota { calls, ..Quota::unlimited(principal.parse().unwrap()) })
+    };
+    let mut image = image(&[]);
+    image.apply(MetadataVersion(2), &[quota("*", 100), quota("user:a", 10), quota("user:b", 5)]).unwrap();
+    for (user, calls, expected) in [
+        ("user:a", 11, "quota"),
+        ("user:a", 0, "quota"),
+        ("user:b", 11, "quota"),
+        ("user:b", 10, ""),
+        ("user:c", 50, ""),
+    ] {
+        assert_eq!(refusal(&image, quota(user, calls)), expected, "{user} {calls}");
+    }
 }
 
 fn changes() -> impl Strategy<Value = AccessChange> {

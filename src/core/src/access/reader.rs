@@ -3,6 +3,10 @@
 use super::Principal;
 use serde::{Deserialize, Serialize};
 
+/// The message of a coordinator's refusal if [`Reader::may_act_for`] is false. The broker recognises it, and writes
+/// the refusal to its audit log.
+pub const OWNED_BY_OTHER: &str = "a member with this id belongs to another principal; choose another id";
+
 /// A caller, with what only its credential and its broker know. A group stores it with each member, which then
 /// belongs to this principal and gets only the topics that it may read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

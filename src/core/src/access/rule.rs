@@ -112,6 +112,18 @@ pub enum ResourceType {
     Subject,
 }
 
+impl ResourceType {
+    const fn plural(self) -> &'static str {
+        match self {
+            ResourceType::Topic => "topics",
+            ResourceType::Group => "groups",
+            ResourceType::TransactionalId => "transactional ids",
+            ResourceType::Subject => "subjects",
+            ResourceType::Cluster => "clusters",
+        }
+    }
+}
+
 /// How the name in a rule selects resources. The Raft log stores the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum PatternType {
@@ -133,6 +145,17 @@ pub struct Resource<'a> {
 impl<'a> Resource<'a> {
     /// The cluster.
     pub const CLUSTER: Resource<'static> = Resource { kind: ResourceType::Cluster, name: "" };
+
+    /// All topics but the internal ones. A right on them needs a wildcard, and no rule that denies it for any topic.
+    pub const ALL_TOPICS: Resource<'static> = Resource::topic("*");
+
+    /// All subjects, in the same way.
+    pub const ALL_SUBJECTS: Resource<'static> = Resource::subject("*");
+
+    /// Whether this stands for all resources of its kind.
+    pub fn is_all(self) -> bool {
+        self.name == "*"
+    }
 
     /// A topic.
     pub const fn topic(name: &'a str) -> Resource<'a> {
@@ -158,6 +181,7 @@ impl<'a> Resource<'a> {
 impl fmt::Display for Resource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
+            kind if self.is_all() => write!(f, "all {}", kind.plural()),
             ResourceType::Topic => write!(f, "topic {:?}", self.name),
             ResourceType::Group => write!(f, "group {:?}", self.name),
             ResourceType::TransactionalId => write!(f, "transactional id {:?}", self.name),
@@ -211,17 +235,10 @@ impl fmt::Display for AccessRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let effect = if self.deny { "deny" } else { "allow" };
         write!(f, "{effect} {} {} on ", self.principal, self.operation)?;
-        let plural = match self.resource_type {
-            ResourceType::Topic => "topics",
-            ResourceType::Group => "groups",
-            ResourceType::TransactionalId => "transactional ids",
-            ResourceType::Subject => "subjects",
-            ResourceType::Cluster => "clusters",
-        };
-        match (self.pattern_type, self.name.as_str()) {
-            (PatternType::Prefixed, name) => write!(f, "{plural} that begin with {name:?}"),
-            (PatternType::Literal, "*") => write!(f, "all {plural}"),
-            (PatternType::Literal, name) => Resource { kind: self.resource_type, name }.fmt(f),
+        let (kind, name) = (self.resource_type, &self.name);
+        match self.pattern_type {
+            PatternType::Prefixed => write!(f, "{} that begin with {name:?}", kind.plural()),
+            PatternType::Literal => Resource { kind, name }.fmt(f),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! [`AccessRules`]: decides whether the rules allow an operation on a resource. The rules are indexed by
 //! principal and name, so a decision does not scan them all.
 
-use super::{AccessRule, Operation, PatternType, Principal, Resource, ResourcePattern, ResourceType};
+use super::{AccessRule, Decision, Operation, PatternType, Principal, Resource, ResourceType};
 use imbl::OrdMap;
 use std::ops::Bound;
 
@@ -24,22 +24,6 @@ struct Patterns {
 struct Effects {
     allow: u16,
     deny: u16,
-}
-
-/// The answer to a check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Decision {
-    /// The rule allows it, and none denies it.
-    Allowed(AccessRule),
-    /// The rule denies it; `None`: no rule allows it.
-    Denied(Option<AccessRule>),
-}
-
-impl Decision {
-    /// Whether the operation is allowed.
-    pub const fn is_allowed(&self) -> bool {
-        matches!(self, Decision::Allowed(_))
-    }
 }
 
 const fn bit(operation: Operation) -> u16 {
@@ -150,35 +134,63 @@ impl AccessRules {
         self.rules.get(principal).is_some_and(|kinds| kinds.contains_key(&ResourceType::Topic))
     }
 
-    /// Whether the principals together may do something with the resources of a pattern. Rules that select only
-    /// some of these resources do not count.
-    pub(super) fn allows_pattern(
+    /// A rule that denies one of the principals the operation on any resource of this kind.
+    pub(super) fn any_denial(
         &self,
         principals: &[&str],
         operation: Operation,
-        of: &ResourcePattern,
-    ) -> bool {
-        let (name, is_whole) = of.prefix().map_or((of.name.as_str(), true), |prefix| (prefix, false));
-        let patterns = principals.iter().filter_map(|principal| self.rules.get(*principal)?.get(&of.kind));
-        let found = patterns.flat_map(|patterns| patterns.matching(name));
-        let found =
-            found.filter(|(pattern, key, _)| is_whole || *pattern == PatternType::Prefixed || *key == "*");
-        let (allow, deny) =
-            found.fold((0, 0), |(allow, deny), (.., one)| (allow | one.allow, deny | one.deny));
-        allow & allowers(operation) != 0 && deny & deniers(operation) == 0
+        kind: ResourceType,
+    ) -> Option<AccessRule> {
+        principals.iter().find_map(|principal| {
+            let (principal, kinds) = self.rules.get_key_value(*principal)?;
+            let patterns = kinds.get(&kind)?;
+            [PatternType::Literal, PatternType::Prefixed].into_iter().find_map(|pattern_type| {
+                patterns.of_type(pattern_type).iter().find_map(|(name, effects)| {
+                    Some(AccessRule {
+                        operation: first_of(effects.deny & deniers(operation))?,
+                        principal: principal.clone(),
+                        deny: true,
+                        resource_type: kind,
+                        pattern_type,
+                        name: name.clone(),
+                    })
+                })
+            })
+        })
     }
 
-    /// Decides whether a caller may do something. `principals` are the caller, its roles and everyone.
-    pub fn decide<'a>(
+    /// Decides by the rules that select the resource. `principals` are a caller, its roles and everyone.
+    pub(super) fn decide(
         &self,
-        principals: impl IntoIterator<Item = &'a str>,
+        principals: &[&str],
         operation: Operation,
         resource: Resource<'_>,
+    ) -> Decision {
+        self.decide_where(principals, operation, resource, |_, _| true)
+    }
+
+    /// Like [`decide`](Self::decide), but only a rule with exactly the resource's name can allow.
+    pub(super) fn decide_by_name(
+        &self,
+        principals: &[&str],
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Decision {
+        let is_exact = |pattern, name: &str| pattern == PatternType::Literal && name == resource.name;
+        self.decide_where(principals, operation, resource, is_exact)
+    }
+
+    fn decide_where(
+        &self,
+        principals: &[&str],
+        operation: Operation,
+        resource: Resource<'_>,
+        can_allow: impl Fn(PatternType, &str) -> bool,
     ) -> Decision {
         let (deniers, allowers) = (deniers(operation), allowers(operation));
         let mut allowed = None;
         for principal in principals {
-            let Some((principal, kinds)) = self.rules.get_key_value(principal) else { continue };
+            let Some((principal, kinds)) = self.rules.get_key_value(*principal) else { continue };
             let Some(patterns) = kinds.get(&resource.kind) else { continue };
             for (pattern_type, name, effects) in patterns.matching(resource.name) {
                 let rule = |deny, operation| AccessRule {
@@ -192,7 +204,7 @@ impl AccessRules {
                 if let Some(operation) = first_of(effects.deny & deniers) {
                     return Decision::Denied(Some(rule(true, operation)));
                 }
-                if allowed.is_none() {
+                if allowed.is_none() && can_allow(pattern_type, name) {
                     allowed = first_of(effects.allow & allowers).map(|operation| rule(false, operation));
                 }
             }

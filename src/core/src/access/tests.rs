@@ -1,6 +1,8 @@
 use super::*;
+use crate::metadata::MetadataImage;
 use crate::{ErrorCode, MetadataVersion, Timestamp};
 use proptest::prelude::*;
+use std::sync::LazyLock;
 
 pub(super) fn rule(text: &str) -> AccessRule {
     // "allow user:a Read Topic Literal events"
@@ -13,10 +15,23 @@ pub(super) fn rule(text: &str) -> AccessRule {
         resource_type: match kind {
             "topic" => ResourceType::Topic,
             "group" => ResourceType::Group,
+            "subject" => ResourceType::Subject,
             _ => ResourceType::Cluster,
         },
         pattern_type: if pattern == "prefixed" { PatternType::Prefixed } else { PatternType::Literal },
         name: name.trim_matches('-').to_owned(),
+    }
+}
+
+impl AccessImage {
+    /// The authorizer for these rules in a cluster without topics.
+    pub(super) fn authorizer(&self) -> Authorizer<'_> {
+        static EMPTY: LazyLock<MetadataImage> = LazyLock::new(MetadataImage::default);
+        Authorizer { access: self, metadata: &EMPTY }
+    }
+
+    pub(super) fn decide(&self, caller: &str, operation: Operation, resource: Resource<'_>) -> Decision {
+        self.authorizer().decide(&caller.parse::<Principal>().unwrap().into(), operation, resource)
     }
 }
 
@@ -395,7 +410,7 @@ proptest! {
         for (operation, name) in &questions {
             for kind in [ResourceType::Topic, ResourceType::Group] {
                 let (who, resource) = (["user:a", "*", "role:r"], Resource { kind, name });
-                let decision = fast.decide(who, *operation, resource);
+                let decision = fast.decide(&who, *operation, resource);
                 prop_assert_eq!(
                     decision.is_allowed(),
                     plainly_allowed(&plain, &who, *operation, resource),

@@ -10,7 +10,7 @@ use super::ids::{InstanceId, MemberEpoch, MemberId};
 use super::reconcile::{self, Report};
 use super::records::{Change, GroupValue, MemberValue};
 use super::state::{Attempt, Current, Group, Member, Partitions, Subscription};
-use crate::access::Reader;
+use crate::access::{OWNED_BY_OTHER, Reader};
 use crate::metadata::command::Refusal;
 use crate::planted::{Bug, planted};
 use crate::{ErrorCode, Timestamp, TopicId, TopicName};
@@ -121,8 +121,7 @@ impl Group {
         if caller.may_act_for(owner) {
             return Ok(());
         }
-        let message = "a member with this id belongs to another principal; choose another id";
-        Err(Refusal::field(ErrorCode::UnknownMember, "member_id", message))
+        Err(Refusal::field(ErrorCode::UnknownMember, "member_id", OWNED_BY_OTHER))
     }
 
     /// Checks the owners of the member id and of the instance id in a heartbeat.

@@ -18,6 +18,7 @@ pub mod election_count;
 pub mod features;
 pub mod history;
 pub mod image;
+pub mod internal_topics;
 pub mod invariants;
 pub mod limits;
 mod partition;

@@ -12,6 +12,7 @@
 
 use super::features::TRANSACTIONS_LEVEL;
 use super::image::{Endpoint, MetadataImage};
+use super::internal_topics::INTERNAL_TOPICS;
 use crate::group::OFFSETS_TOPIC;
 use crate::{CoordinatorEpoch, CoordinatorId, LeaseEpoch, ProducerEpoch, ProducerId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -40,12 +41,9 @@ pub const FIXED_SETTINGS: [(&str, &str); 4] = [
 /// first.
 pub const SHARDED_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC];
 
-/// All internal topics.
-pub const INTERNAL_TOPICS: [&str; 4] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC, DELAYED_TOPIC];
-
 /// Whether the name is reserved for an internal topic. Users cannot create such a topic.
 pub fn is_reserved(topic: &str) -> bool {
-    INTERNAL_TOPICS.contains(&topic)
+    INTERNAL_TOPICS.iter().any(|internal| internal.name == topic)
 }
 
 /// A coordinator as described in the metadata.

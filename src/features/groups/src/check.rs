@@ -186,7 +186,7 @@ pub fn topics(
         };
         if topic.topic.is_empty() {
             let id = id.ok_or_else(|| ApiError::invalid(format!("{field}.topic"), "name the topic"))?;
-            let may_see = |name: &str| access.may(Operation::Describe, Resource::topic(name));
+            let may_see = |name: &str| access.check(Operation::Describe, Resource::topic(name)).is_ok();
             let found = image.topic_by_id(id).filter(|found| may_see(found.name.as_str()));
             let found = found.ok_or_else(|| {
                 let message = format!("no topic has the id {id}");

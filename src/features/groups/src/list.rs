@@ -6,7 +6,7 @@ use thalweg_cluster_logs::caller::Caller;
 use thalweg_coordination::for_each::for_each;
 use thalweg_coordination::ids::Ids;
 use thalweg_coordination::{ShardReplies, answer_budget, unexpected_reply};
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::{Operation, Resource, Verdict};
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
@@ -130,6 +130,12 @@ pub async fn delete_offsets(
         return Err(ApiError::invalid("topics", "name at least one topic"));
     }
     request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
+    // The right on the group is enough, unless a rule denies the topic.
+    let is_denied =
+        |topic: &&String| caller.access.verdict(Operation::Read, Resource::topic(topic)) == Verdict::Denied;
+    caller
+        .access
+        .check_topics(Operation::Read, request.topics.iter().map(|one| &one.topic).filter(is_denied))?;
     let is_single = matches!(request.topics.as_slice(), [topic] if topic.partitions.len() == 1);
     // A topic without partitions stands for all of its partitions.
     let count = if is_single { 1 } else { check::MAX_PARTITIONS };

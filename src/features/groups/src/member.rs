@@ -211,7 +211,7 @@ async fn commit_cursor(
         .filter(|(_, state)| state.next >= 0)
         .filter_map(|(at, state)| Some((image.topic_by_id(at.topic)?.name.clone(), at, state)))
         // A client can change its cursor.
-        .filter(|(topic, ..)| caller.access.may(Operation::Read, Resource::topic(topic.as_str())))
+        .filter(|(topic, ..)| caller.access.check(Operation::Read, Resource::topic(topic.as_str())).is_ok())
         .collect();
     partitions.sort_by(|a, b| (&a.0, a.1.partition).cmp(&(&b.0, b.1.partition)));
     for (topic, at, state) in partitions {

@@ -258,9 +258,7 @@ impl<'a> Polling<'a> {
             .filter_map(|(at, state)| {
                 let topic = image.topic_by_id(at.topic)?;
                 // A client can change its cursor.
-                if !self.caller.access.may(Operation::Read, Resource::topic(topic.name.as_str())) {
-                    return None;
-                }
+                self.caller.access.check(Operation::Read, Resource::topic(topic.name.as_str())).ok()?;
                 Some((*at, state.to_commit(topic.name.as_str(), *at)))
             })
             .collect();

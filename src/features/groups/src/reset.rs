@@ -69,9 +69,17 @@ pub async fn reset(
         committed(groups, caller, &group, &topics).await?
     };
     // Without named topics, only those that the caller may read are reset.
-    before.retain(|(topic, _), _| caller.access.may(Operation::Read, Resource::topic(topic)));
+    let mut refusal = None;
+    if topics.is_empty() {
+        before.retain(|(topic, _), _| {
+            let checked =
+                caller.access.check_unnamed(Operation::Read, Resource::topic(topic), "a topic of the group");
+            checked.map_err(|error| refusal = Some(error)).is_ok()
+        });
+    }
     let wanted = if topics.is_empty() {
         if before.is_empty() {
+            refusal.map_or(Ok(()), Err)?;
             let message = format!("group \"{group}\" has committed nothing; name the topics to reset");
             return Err(ApiError::new(ErrorCode::UnknownGroup, message).with_field("group_id"));
         }

@@ -89,7 +89,12 @@ impl Queues {
         Box::pin(async move {
             let step = Step::Describe(Default::default());
             let (reply, charge) = self.ask(caller, &request.group_id, step).await?;
-            Ok((reply.description.ok_or_else(unexpected_reply)?, charge))
+            let mut description = reply.description.ok_or_else(unexpected_reply)?;
+            if request.settings_only {
+                description.workers.clear();
+                description.partitions.clear();
+            }
+            Ok((description, charge))
         })
     }
 

@@ -17,11 +17,18 @@ pub struct Call {
     pub messages: Vec<Bytes>,
     /// All rights that the call needs.
     pub rights: Vec<(Operation, ResourceType)>,
+    /// Whether it needs them on all names, so that only a wildcard gives them.
+    pub needs_wildcards: bool,
 }
 
 fn call(service: &str, method: &str, rights: &[(Operation, ResourceType)], message: impl Message) -> Call {
     let path = format!("/thalweg.v1.{service}/{method}");
-    Call { path, messages: vec![message.encode_to_vec().into()], rights: rights.to_vec() }
+    Call {
+        path,
+        messages: vec![message.encode_to_vec().into()],
+        rights: rights.to_vec(),
+        needs_wildcards: false,
+    }
 }
 
 /// A call of each method. Every resource in it has the name `name`. No call changes anything, even if it is
@@ -260,12 +267,15 @@ pub fn all(name: &str) -> Vec<Call> {
             &[(Write, TransactionalId)],
             v1::AbortTransactionRequest { transactional_id: name(), partition: None },
         ),
-        call(
-            "TransactionService",
-            "ResolveTransaction",
-            &[(Alter, Cluster)],
-            v1::ResolveTransactionRequest::default(),
-        ),
+        Call {
+            needs_wildcards: true,
+            ..call(
+                "TransactionService",
+                "ResolveTransaction",
+                &[(Alter, Cluster), (Write, Topic)],
+                v1::ResolveTransactionRequest::default(),
+            )
+        },
         call(
             "TransactionService",
             "DescribeProducers",
@@ -319,7 +329,13 @@ pub fn all(name: &str) -> Vec<Call> {
             "QueueService",
             "DescribeQueue",
             &[(Describe, Group)],
-            v1::DescribeQueueRequest { group_id: name() },
+            v1::DescribeQueueRequest { group_id: name(), settings_only: false },
+        ),
+        call(
+            "QueueService",
+            "DescribeQueue",
+            &[(DescribeConfigs, Group)],
+            v1::DescribeQueueRequest { group_id: name(), settings_only: true },
         ),
         call(
             "QueueService",
@@ -359,8 +375,8 @@ pub fn all(name: &str) -> Vec<Call> {
         ("FindSchema", Read),
         ("CheckSchema", Read),
         ("GetSchemaVersion", Read),
-        ("ListSchemaVersions", Read),
-        ("DescribeSubject", Read),
+        ("ListSchemaVersions", Describe),
+        ("DescribeSubject", DescribeConfigs),
         ("EncodeValues", Read),
         ("DeleteSchemaVersions", Delete),
         ("ConfigureSubject", AlterConfigs),
@@ -380,6 +396,14 @@ pub fn all(name: &str) -> Vec<Call> {
     }
     calls.push(call("SchemaService", "GetSchema", &[], empty()));
     calls.push(call("SchemaService", "DecodeRecords", &[], empty()));
+    calls.push(call("SchemaService", "DescribeRegistry", &[(Describe, Cluster)], empty()));
+    let with_schemas =
+        v1::ListSchemaVersionsRequest { subject: name(), with_schemas: true, ..Default::default() };
+    calls.push(call("SchemaService", "ListSchemaVersions", &[(Read, Subject)], with_schemas));
+    let set_aside = || v1::DeleteSetAsideRequest { topics: names() };
+    let to_restore = [(Alter, Cluster), (Read, Topic), (Create, Topic), (Write, Topic)];
+    calls.push(call("AdminService", "RestoreSetAside", &to_restore, set_aside()));
+    calls.push(call("AdminService", "DeleteSetAside", &[(Alter, Cluster), (Delete, Topic)], set_aside()));
     let alter = &[(Alter, Cluster)];
     for method in [
         "CreateToken",
@@ -400,15 +424,7 @@ pub fn all(name: &str) -> Vec<Call> {
     for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
         calls.push(call("AdminService", method, operate, empty()));
     }
-    for method in [
-        "AddVoter",
-        "RemoveVoter",
-        "RestoreSetAside",
-        "DeleteSetAside",
-        "ListStoredTopics",
-        "RestoreStoredTopic",
-        "ClaimStore",
-    ] {
+    for method in ["AddVoter", "RemoveVoter", "ListStoredTopics", "RestoreStoredTopic", "ClaimStore"] {
         calls.push(call("AdminService", method, alter, empty()));
     }
     for method in ["ListReassignments", "ListSetAside", "DescribeFeatures"] {
@@ -434,6 +450,7 @@ pub fn all(name: &str) -> Vec<Call> {
     let messages = commands
         .map(|command| Bytes::from(v1::FetchStreamRequest { command: Some(command) }.encode_to_vec()));
     calls.push(Call {
+        needs_wildcards: false,
         path: "/thalweg.v1.ConsumerService/FetchStream".to_owned(),
         messages: messages.to_vec(),
         rights: vec![(Read, Topic)],

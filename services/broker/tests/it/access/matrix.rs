@@ -148,7 +148,8 @@ async fn s02_every_method_needs_its_rights() {
             let given = |pattern, deny| AccessChange::AddRule(given(&user, *operation, *kind, pattern, deny));
             if !is_missing {
                 // A denial with any pattern wins, also over a rule that names the resource.
-                changes.push(given(if broken.is_some() { "literal" } else { pattern }, false));
+                let allowing = if broken.is_some() { "literal" } else { pattern };
+                changes.push(given(if present[*number].needs_wildcards { "*" } else { allowing }, false));
             }
             if *broken == Some((at, true)) {
                 changes.push(given(pattern, true));

@@ -150,3 +150,39 @@ async fn the_heartbeats_of_a_revoked_member_end_even_if_it_does_not_read() {
     };
     tokio::time::timeout(2 * TEST_TIMEOUT, silent_for_a_session).await.expect("the heartbeats end");
 }
+
+/// No rule changes here, but the fact on which the decision depends.
+#[tokio::test]
+async fn a_wildcard_opens_a_users_topic_with_a_reserved_name_only_while_it_exists() {
+    let cluster = start().await;
+    // This controller accepts the name, as older versions did.
+    create_topic(&cluster, "__delayed").await;
+    change(&cluster, vec![AccessChange::AddRule(rule("a", Operation::All, ResourceType::Topic, "*"))]);
+    let token = token(&cluster, "a", 1);
+    applied(&cluster).await;
+
+    let partitions = vec![v1::FetchStreamPartition { topic: "__delayed".into(), ..Default::default() }];
+    let commands = [
+        Start(v1::FetchStreamStart { format: 1, ..Default::default() }),
+        Assign(v1::FetchStreamAssign { partitions, ..Default::default() }),
+        v1::fetch_stream_request::Command::Credit(v1::FetchStreamCredit { bytes: 1 << 30, records: None }),
+    ];
+    let requests = commands.map(|command| v1::FetchStreamRequest { command: Some(command) });
+    let mut fetched =
+        consumer(&cluster, &token).fetch_stream(open_stream(requests.into())).await.unwrap().into_inner();
+    let mut producer = ProducerServiceClient::with_interceptor(cluster.channel.clone(), with_token(&token));
+    producer.produce(produce_records("__delayed", Some(0), vec![record(None, "own")])).await.unwrap();
+    let data = loop {
+        if let Some(data) = fetched.message().await.unwrap().unwrap().data {
+            break data;
+        }
+    };
+    assert_eq!(data.error, None);
+
+    let mut admin = AdminServiceClient::with_interceptor(cluster.channel.clone(), with_token(&token));
+    admin
+        .delete_topics(v1::DeleteTopicsRequest { names: vec!["__delayed".into()], validate_only: false })
+        .await
+        .unwrap();
+    assert_eq!(end_of(fetched).await, ErrorCode::PermissionDenied);
+}

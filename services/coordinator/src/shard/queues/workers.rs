@@ -7,7 +7,7 @@ use crate::shard::{ClientOfCall, ImageTopics, Rules, Shard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Reader;
+use thalweg_core::access::{OWNED_BY_OTHER, Reader};
 use thalweg_core::group::target::topics_hash;
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::queue::{Holder, Queue};
@@ -64,7 +64,9 @@ impl Workers {
     /// Whether there is such a worker. Errors: it belongs to another user.
     pub(super) fn has(&self, id: &str, client: &ClientOfCall) -> Result<bool, Refusal> {
         match self.all.get(id).zip(client.reader.as_ref()) {
-            Some((worker, reader)) if !reader.may_act_for(worker.owner.as_ref()) => Err(unknown_member()),
+            Some((worker, reader)) if !reader.may_act_for(worker.owner.as_ref()) => {
+                Err(Refusal::field(ErrorCode::UnknownMember, "member_id", OWNED_BY_OTHER))
+            }
             _ => Ok(self.all.contains_key(id)),
         }
     }

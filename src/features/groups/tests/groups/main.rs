@@ -178,7 +178,7 @@ async fn only_topics_that_the_caller_may_read_are_reset() {
 
     let all_topics = v1::ResetOffsetsRequest { topics: Vec::new(), ..reset_to(To::Offset(4)) };
     let error = fixture.groups.reset_offsets(&caller, all_topics.clone()).await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::UnknownGroup);
+    assert_eq!(error.code, ErrorCode::PermissionDenied);
     assert_eq!(fixture.committed(), Some(1));
 
     fixture.reset(all_topics).await.unwrap();

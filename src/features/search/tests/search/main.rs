@@ -14,7 +14,7 @@ use thalweg_core::transaction::Outcome;
 use thalweg_core::{ErrorCode, Offset, ProducerId};
 use thalweg_proto::v1::RecordOutcome;
 use thalweg_proto::{ApiError, v1};
-use thalweg_schema::{Codecs, RecordReader, Registry, Rights};
+use thalweg_schema::{AllRights, Codecs, RecordReader, Registry};
 use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
 use tokio::time::Instant;
 
@@ -35,18 +35,8 @@ impl SchemaDecoder for EmptyRegistry {
     ) -> CallFuture<'a, Result<Matches, BatchError>> {
         let registry = Registry::default();
         let codecs = Codecs::default();
-        let found = search(&mut RecordReader::new(&registry, &codecs), self);
+        let found = search(&mut RecordReader::new(&registry, &codecs), &AllRights);
         Box::pin(async move { Ok(found) })
-    }
-}
-
-impl Rights for EmptyRegistry {
-    fn may_read(&self, _: &str) -> bool {
-        true
-    }
-
-    fn check(&self, _: Operation, _: &str) -> Result<(), ApiError> {
-        Ok(())
     }
 }
 
