@@ -4,11 +4,10 @@
 
 use libfuzzer_sys::fuzz_target;
 use std::sync::LazyLock;
-use thalweg_core::access::Operation;
 use thalweg_core::config::SchemaValidation;
 use thalweg_proto::v1::SchemaFormat;
-use thalweg_proto::{ApiError, v1};
-use thalweg_schema::{Codecs, Encoder, Part, RecordReader, Registry, Rights};
+use thalweg_proto::v1;
+use thalweg_schema::{AllRights, Codecs, Encoder, Part, RecordReader, Registry};
 
 const SCHEMAS: [(SchemaFormat, &str); 3] = [
     (
@@ -29,24 +28,12 @@ const SCHEMAS: [(SchemaFormat, &str); 3] = [
     ),
 ];
 
-struct All;
-
-impl Rights for All {
-    fn may_read(&self, _: &str) -> bool {
-        true
-    }
-
-    fn check(&self, _: Operation, _: &str) -> Result<(), ApiError> {
-        Ok(())
-    }
-}
-
 /// A registry whose subject `t-value` has this schema, with the id 1.
 fn with_schema(format: SchemaFormat, text: &str) -> Option<(Registry, Codecs)> {
     let schema = Some(v1::Schema { format: format.into(), text: text.into(), ..Default::default() });
     let (mut registry, subject) = (Registry::default(), "t-value".to_owned());
     let change =
-        registry.register(&v1::RegisterSchemaRequest { subject, schema, ..Default::default() }, &All).ok()?;
+        registry.register(&v1::RegisterSchemaRequest { subject, schema, ..Default::default() }, &AllRights).ok()?;
     change.records.iter().for_each(|record| registry.apply(record).unwrap());
     Some((registry, Codecs::default()))
 }
@@ -61,7 +48,7 @@ fn run((registry, codecs): &(Registry, Codecs), payload: &[u8]) {
     };
     let value = [&[0, 0, 0, 0, 1], payload].concat();
     let _ = validate(&value);
-    let decoded = RecordReader::new(registry, codecs).decode(&All, (None, Some(&value)), || [].into_iter());
+    let decoded = RecordReader::new(registry, codecs).decode(&AllRights, (None, Some(&value)), || [].into_iter());
     assert!(decoded.json()[1].is_none_or(|json| !json.contains('\n')));
     for json in [payload.to_vec()].into_iter().chain(decoded.json()[1].map(Vec::from)) {
         let request = v1::EncodeValuesRequest {
@@ -70,7 +57,7 @@ fn run((registry, codecs): &(Registry, Codecs), payload: &[u8]) {
             ..Default::default()
         };
         for encoded in
-            Encoder::serve(registry, codecs, &request, &All).into_iter().flat_map(|answer| answer.values)
+            Encoder::serve(registry, codecs, &request, &AllRights).into_iter().flat_map(|answer| answer.values)
         {
             assert_eq!(validate(&encoded), Ok(()));
         }

@@ -25,9 +25,9 @@ pub enum StoreCommand {
         /// Do not add the old cluster's schemas to the registry. The ids in the records may then name other schemas
         #[arg(long, env = "THALWEG_WITHOUT_SCHEMAS", value_parser = clap::builder::FalseyValueParser::new())]
         without_schemas: bool,
-        /// Do not restore the offsets of groups
-        #[arg(long, env = "THALWEG_WITHOUT_GROUPS", value_parser = clap::builder::FalseyValueParser::new())]
-        without_groups: bool,
+        /// Leave out the offsets of groups that you may not read, instead of failing
+        #[arg(long, env = "THALWEG_SKIP_DENIED_GROUPS", value_parser = clap::builder::FalseyValueParser::new())]
+        skip_denied_groups: bool,
     },
     /// Say that no copy of this cluster uses its folder, so that the brokers delete unused objects again
     Claim,

@@ -2,6 +2,7 @@
 
 use crate::Schemas;
 use crate::replica::Written;
+use crate::rights::SubjectRights;
 use crate::workers::on_worker;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,10 +12,11 @@ use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_core::ErrorCode;
+use thalweg_core::access::SUBJECT_SUFFIXES;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition, SchemaRecord};
-use thalweg_schema::Registry;
+use thalweg_schema::{AllRights, Change, Registry, Skipped};
 use thalweg_tier::TierError;
 use thalweg_tier::schemas::SavedCopy;
 use tokio::sync::Semaphore;
@@ -97,39 +99,64 @@ impl Schemas {
     }
 
     /// Adds the schemas that the cluster with the id `owner` has saved to this registry. Returns how many
-    /// were new.
+    /// were new, and what was left out.
     ///
-    /// Errors: `POLICY_VIOLATION` if an id or a version means another schema here.
+    /// Errors: `PERMISSION_DENIED` if the subjects of `topic` would be left out. `POLICY_VIOLATION` if an id or a version means another schema here.
     pub fn restore<'a>(
         &'a self,
         caller: &'a Caller,
         tier: &'a BrokerTier,
         owner: &'a str,
-    ) -> CallFuture<'a, usize> {
+        topic: &'a str,
+    ) -> CallFuture<'a, (usize, Skipped)> {
+        Box::pin(async move {
+            let required = SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"));
+            match self.load(tier, owner).await? {
+                Some(copy) => self.import(caller, Arc::new(copy), &required).await,
+                None => Ok((0, Skipped::default())),
+            }
+        })
+    }
+
+    /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
+    pub fn reserve_ids<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+    ) -> CallFuture<'a, ()> {
         Box::pin(async move {
             match self.load(tier, owner).await? {
-                Some(copy) => self.import(caller, Arc::new(copy)).await,
-                None => Ok(0),
+                Some(copy) => self.import(caller, Arc::new(copy.used_ids()), &[]).await.map(drop),
+                None => Ok(()),
             }
         })
     }
 
     /// Writes the parts of `copy` that this registry lacks. Plans the rest again after a conflict.
-    async fn import(&self, caller: &Caller, copy: Arc<Registry>) -> Result<usize, ApiError> {
+    async fn import(
+        &self,
+        caller: &Caller,
+        copy: Arc<Registry>,
+        required: &[String],
+    ) -> Result<(usize, Skipped), ApiError> {
         let mut first_count = None;
         'plan: while Instant::now() < caller.until() {
             let base = self.replica.current(caller).await?;
             let count_before = *first_count.get_or_insert(base.registry.schema_count());
             let mut state = Arc::clone(&base);
             let copy = Arc::clone(&copy);
-            let records = on_worker(&self.workers, move || base.registry.restore(&copy)).await??;
+            let required = required.to_vec();
+            let access = caller.access.clone();
+            let plan = move || base.registry.restore(&copy, &required, &SubjectRights(&access));
+            let Change { records, answer: skipped } = on_worker(&self.workers, plan).await??;
             for records in split_into_writes(records) {
                 match self.replica.write(caller, &state, records).await? {
                     Written::Yes(written) => state = written,
                     Written::No | Written::Perhaps => continue 'plan,
                 }
             }
-            return Ok(state.registry.schema_count().saturating_sub(count_before));
+            return Ok((state.registry.schema_count().saturating_sub(count_before), skipped));
         }
         Err(ApiError::new(
             ErrorCode::RequestTimedOut,
@@ -173,8 +200,8 @@ fn merge(
         copy.apply(&record)?;
     }
     let Some(mut merged) = newer else { return Ok(copy) };
-    match merged.restore(&copy) {
-        Ok(records) => records.iter().try_for_each(|record| merged.apply(record))?,
+    match merged.restore(&copy, &[], &AllRights) {
+        Ok(change) => change.records.iter().try_for_each(|record| merged.apply(record))?,
         // A version was removed since, and its number was used again.
         Err(_) if !is_newest => {}
         Err(error) => {

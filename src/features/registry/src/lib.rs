@@ -170,19 +170,27 @@ impl Schemas {
         Box::pin(async move {
             let admitted = self.admit(&request)?;
             let recent = self.replica.recent(caller).await;
-            let known = if request.as_descriptor {
-                self.work(caller, recent, Arc::new(request.clone()), Registry::get).await
-            } else {
-                recent.registry.get(&request, &SubjectRights(&caller.access))
-            };
-            drop(admitted);
-            match known {
-                Err(error) if error.code == ErrorCode::UnknownSchema => {
-                    self.read(caller, request, Registry::get).await
-                }
-                known => known.map(|response| self.charged(response)),
+            let rights = SubjectRights(&caller.access);
+            if !recent.registry.has_readable(&request, &rights) {
+                drop(admitted);
+                return self.read(caller, request, Registry::get).await;
             }
+            let response = if request.as_descriptor {
+                self.work(caller, recent, Arc::new(request), Registry::get).await?
+            } else {
+                recent.registry.get(&request, &rights)?
+            };
+            Ok(self.charged(response))
         })
+    }
+
+    /// Serves DescribeRegistry.
+    pub fn describe_registry<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::DescribeRegistryRequest,
+    ) -> CallFuture<'a, (v1::DescribeRegistryResponse, Charge)> {
+        Box::pin(self.read(caller, request, |registry, _, rights| Ok(registry.usage(rights))))
     }
 
     /// Applies a rule to the current state.

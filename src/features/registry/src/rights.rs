@@ -1,20 +1,20 @@
 //! [`SubjectRights`]: a caller's permissions on subjects.
 
 use thalweg_cluster_logs::caller::Access;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::{Operation, Resource, Verdict};
 use thalweg_proto::ApiError;
 use thalweg_schema::Rights;
 
-/// A caller's permissions on subjects. `read` or `write` on a topic includes reading its two subjects.
+/// A caller's permissions on subjects.
 pub struct SubjectRights<'a>(pub &'a Access);
 
 impl Rights for SubjectRights<'_> {
-    fn may_read(&self, subject: &str) -> bool {
-        let access = self.0;
-        let topic = subject.strip_suffix("-value").or(subject.strip_suffix("-key")).map(Resource::topic);
-        let may_use =
-            |resource| access.may(Operation::Read, resource) || access.may(Operation::Write, resource);
-        may_use(Resource::subject(subject)) || topic.is_some_and(may_use)
+    fn may(&self, operation: Operation, subject: &str) -> bool {
+        self.0.may(operation, Resource::subject(subject))
+    }
+
+    fn read_verdict(&self, subject: &str) -> Verdict {
+        self.0.verdict(Operation::Read, Resource::subject(subject))
     }
 
     fn check(&self, operation: Operation, subject: &str) -> Result<(), ApiError> {

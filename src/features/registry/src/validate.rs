@@ -1,6 +1,7 @@
 //! Checks the records of a write against the schemas of its topic, before anything is appended.
 
 use crate::Schemas;
+use crate::rights::SubjectRights;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::{Access, Caller};
@@ -16,6 +17,9 @@ use tokio::time::Instant;
 
 /// The time limit of the calls for one write.
 const CALL_TIME: Duration = Duration::from_secs(30);
+
+/// The reason of a refusal for a caller who is denied the schema.
+const HIDDEN_REASON: &str = "it does not fit the topic's schemas, which the caller has no right to read";
 
 /// The validation settings of one topic.
 #[derive(Clone, Copy)]
@@ -68,7 +72,7 @@ impl Schemas {
         let recent = self.replica.recent(&caller).await;
         let quick = {
             let mut reader = RecordReader::quick(&recent.registry, &self.codecs);
-            let result = rules.check(&mut reader, payload);
+            let result = rules.check(&mut reader, access, payload);
             if reader.missed() == Missed::Nothing { result } else { None }
         };
         if let Some(result) = quick {
@@ -76,9 +80,10 @@ impl Schemas {
         }
         let Rules { topic, of_keys, of_values, max_inflated_bytes } = rules;
         let topic = topic.to_owned();
+        let access = access.clone();
         let payload = payload.clone();
         let check = move |reader: &mut RecordReader<'_>| {
-            Rules { topic: &topic, of_keys, of_values, max_inflated_bytes }.check(reader, &payload)
+            Rules { topic: &topic, of_keys, of_values, max_inflated_bytes }.check(reader, &access, &payload)
         };
         let result = self.with_reader(&caller, &self.validators, check).await?;
         result.expect("only a quick reader needs more time")
@@ -87,7 +92,12 @@ impl Schemas {
 
 impl Rules<'_> {
     /// `None` if the reader needs more time.
-    fn check(&self, reader: &mut RecordReader<'_>, payload: &Payload) -> Option<Result<(), ApiError>> {
+    fn check(
+        &self,
+        reader: &mut RecordReader<'_>,
+        access: &Access,
+        payload: &Payload,
+    ) -> Option<Result<(), ApiError>> {
         let first = match payload {
             Payload::Records(set) => set.records.iter().enumerate().find_map(|(index, record)| {
                 let key = record.key.as_deref();
@@ -102,7 +112,10 @@ impl Rules<'_> {
         };
         match first {
             None => Some(Ok(())),
-            Some((index, Refusal::Invalid(why))) => Some(Err(ApiError::of_record(index, &why))),
+            Some((index, Refusal::Invalid(why))) => {
+                let why = if reader.may_explain(&SubjectRights(access)) { &why } else { HIDDEN_REASON };
+                Some(Err(ApiError::of_record(index, why)))
+            }
             Some((_, Refusal::NeedsTime)) => None,
         }
     }

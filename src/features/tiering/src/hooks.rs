@@ -35,12 +35,32 @@ pub trait SchemaBackup: Send + Sync {
     /// Saves all schemas that were registered before this call in the object store.
     fn save<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()>;
 
-    /// Adds the schemas that the cluster with the id `owner` has saved to the registry. Returns how many were
-    /// new.
+    /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
+    fn reserve_ids<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+    ) -> CallFuture<'a, ()>;
+
+    /// Adds the schemas that the cluster with the id `owner` has saved to the registry. Leaves out the
+    /// subjects that the caller may not change. If one of them belongs to `topic`, it fails and adds nothing.
     fn restore<'a>(
         &'a self,
         caller: &'a Caller,
         tier: &'a BrokerTier,
         owner: &'a str,
-    ) -> CallFuture<'a, usize>;
+        topic: &'a str,
+    ) -> CallFuture<'a, RestoredSchemas>;
+}
+
+/// The result of [`SchemaBackup::restore`].
+#[derive(Debug, Clone, Default)]
+pub struct RestoredSchemas {
+    /// The number of schemas that were new.
+    pub added_schemas: usize,
+    /// The number of subjects that were left out.
+    pub skipped_subjects: usize,
+    /// The settings of the whole registry as text, if they were left out.
+    pub skipped_settings: Option<String>,
 }

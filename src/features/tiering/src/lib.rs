@@ -11,7 +11,7 @@ mod restore;
 mod settings;
 mod watch;
 
-pub use hooks::{GroupOffsets, SchemaBackup};
+pub use hooks::{GroupOffsets, RestoredSchemas, SchemaBackup};
 pub use watch::check_at_start;
 
 use std::sync::Arc;

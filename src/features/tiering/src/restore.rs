@@ -1,10 +1,13 @@
 //! Creates a topic from its backup in the object store.
 
 use crate::settings::ENABLE;
-use crate::{AT_ONCE, GroupOffsets, Tiering, api_error, count};
+use crate::{AT_ONCE, GroupOffsets, RestoredSchemas, Tiering, api_error, count};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::retry::{Next, Retryable, retry};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::config::{Overrides, TopicConfig};
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_core::metadata::shards::is_reserved;
@@ -49,7 +52,7 @@ async fn restore(
     };
     // Checks the cluster's id.
     folder_of(0)?;
-    let (saved, saved_at) =
+    let (mut saved, saved_at) =
         SavedTopic::load(tier.objects(), owner, source).await.map_err(|error| match error {
             TierError::Missing(_) => {
                 ApiError::new(ErrorCode::UnknownTopic, "the object store has no such topic")
@@ -58,6 +61,12 @@ async fn restore(
             error => api_error(error),
         })?;
     let name = new_name(&request.name, &saved)?;
+    let saved_groups = saved.groups.len();
+    if request.skip_denied_groups {
+        saved.groups.retain(|group, _| caller.access.may(Operation::Read, Resource::group(group)));
+    }
+    let skipped_group_count = count(saved_groups - saved.groups.len()).unsigned_abs();
+    check_rights(caller, &saved, &name)?;
     let image = local.engine.metadata.snapshot();
     if owner == tier.owner()
         && (image.topic_by_id(source).is_some() || image.topics_to_purge().contains(&source))
@@ -100,10 +109,14 @@ async fn restore(
     }
 
     // Restore the schemas, then the topic, then the offsets of its groups.
-    let schema_count = if request.without_schemas {
-        0
+    let schemas = if request.without_schemas {
+        // Such a restore must also work if the saved registry is damaged, or no coordinator runs.
+        if let Err(error) = tiering.schemas.reserve_ids(caller, tier, owner).await {
+            tracing::warn!(topic = %name, %error, "new schemas can get the ids that the restored records name");
+        }
+        RestoredSchemas::default()
     } else {
-        tiering.schemas.restore(caller, tier, owner).await.map_err(|error| {
+        tiering.schemas.restore(caller, tier, owner, saved.name.as_str()).await.map_err(|error| {
             let message = format!("the schemas of the records cannot be restored: {}", error.message);
             ApiError::new(error.code, message).with_field("without_schemas")
         })?
@@ -118,7 +131,7 @@ async fn restore(
     (local.tier.propose)(TierChange::Restore { topic, partitions: states.clone() }).await?;
     let name = name.as_str();
     let states = &states;
-    let commit = |(group, offsets)| restore_group(&*tiering.groups, caller, group, offsets, name, id, states);
+    let commit = |(group, offsets)| restore_group(tiering, caller, group, offsets, name, id, states);
     let groups = stream::iter(saved.groups).map(commit).buffered(AT_ONCE).collect().await;
 
     let describe = |(index, missing_segments): (usize, _)| v1::RestoredPartition {
@@ -137,8 +150,22 @@ async fn restore(
         groups,
         saved_at_ms,
         is_folder_shared,
-        schema_count: count(schema_count).unsigned_abs(),
+        schema_count: count(schemas.added_schemas).unsigned_abs(),
+        skipped_subject_count: count(schemas.skipped_subjects).unsigned_abs(),
+        skipped_group_count,
+        skipped_registry_settings: schemas.skipped_settings.unwrap_or_default(),
     })
+}
+
+/// Checks the rights on both topics and on the groups. The registry checks the subjects, which change first.
+fn check_rights(caller: &Caller, saved: &SavedTopic, target: &TopicName) -> Result<(), ApiError> {
+    caller.access.check_copy(saved.name.as_str(), target.as_str())?;
+    for group in saved.groups.keys() {
+        let checked =
+            caller.access.check_unnamed(Operation::Read, Resource::group(group), "a group of the topic");
+        checked.map_err(|error| error.with_field("skip_denied_groups"))?;
+    }
+    Ok(())
 }
 
 /// The name of the restored topic. If none is requested, the topic keeps its name.
@@ -195,7 +222,7 @@ async fn adopt(
 /// Commits the offsets of a group. Each is limited to the end of the restored records, so that the group
 /// skips no new record.
 async fn restore_group(
-    groups: &dyn GroupOffsets,
+    tiering: &Tiering,
     caller: &Caller,
     group_id: String,
     saved: Vec<SavedOffset>,
@@ -220,11 +247,35 @@ async fn restore_group(
         });
     }
     let request = v1::CommitOffsetsRequest { group_id: group_id.clone(), offsets, ..Default::default() };
-    // The permission to restore covers the groups.
-    let broker = Caller::of_broker(caller.until());
-    let error = match groups.commit_offsets(&broker, request).await {
-        Ok((response, _)) => response.results.into_iter().find_map(|result| result.error),
-        Err(error) => Some(error.to_proto()),
-    };
+    // The caller's right on the group is checked.
+    let until = caller.until();
+    let mut commit = Commit { groups: &*tiering.groups, broker: Caller::of_broker(until), request };
+    let error = retry(&tiering.local.engine, until, &mut commit).await;
     v1::RestoredGroup { group_id, partitions_ahead, error }
+}
+
+/// A commit that is repeated until the group's coordinator knows the new topic.
+struct Commit<'a> {
+    groups: &'a dyn GroupOffsets,
+    broker: Caller,
+    request: v1::CommitOffsetsRequest,
+}
+
+impl Retryable for Commit<'_> {
+    type Output = Option<v1::Error>;
+
+    fn attempt(&mut self) -> BoxFuture<'_, Next<Option<v1::Error>>> {
+        Box::pin(async move {
+            let error = match self.groups.commit_offsets(&self.broker, self.request.clone()).await {
+                Ok((response, _)) => response.results.into_iter().find_map(|result| result.error),
+                Err(error) => Some(error.to_proto()),
+            };
+            match &error {
+                Some(found) if ApiError::from_proto(found).code == ErrorCode::UnknownTopic => {
+                    Next::Retry(error)
+                }
+                _ => Next::Done(error),
+            }
+        })
+    }
 }

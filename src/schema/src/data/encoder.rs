@@ -33,6 +33,7 @@ impl Encoder {
         let wanted = v1::GetSchemaVersionRequest { subject, version, ..Default::default() };
         let v1::SchemaVersion { id, version, .. } =
             registry.get_version(&wanted, rights)?.version.unwrap_or_default();
+        registry.check_references_of(id, rights)?;
         let mut encoder =
             Encoder::new(codecs.prepare(registry, id, &mut Budget::default())?, id, &request.message)?;
         let (mut values, mut bytes) = (Vec::new(), 0);

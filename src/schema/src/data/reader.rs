@@ -111,7 +111,8 @@ impl<'a> RecordReader<'a> {
         name: SchemaName,
         level: SchemaValidation,
     ) -> Result<Found, Refusal> {
-        let Some(id) = self.find(name, |id| self.registry.has_version(subject, id)) else {
+        let Some(id) = self.ids_of(name).into_iter().find(|id| self.registry.has_version(subject, *id))
+        else {
             self.missed = Missed::Schema;
             return Err(Refusal::Invalid(format!(
                 "names the schema with {name}, which is not in subject {subject:?}"
@@ -129,11 +130,22 @@ impl<'a> RecordReader<'a> {
         Ok((id, codec))
     }
 
-    fn find(&self, name: SchemaName, is_wanted: impl Fn(i32) -> bool) -> Option<i32> {
+    fn ids_of(&self, name: SchemaName) -> Vec<i32> {
         match name {
-            SchemaName::Id(id) => Some(id).filter(|id| is_wanted(*id)),
-            SchemaName::Guid(guid) => self.registry.ids_of_guid(&guid_text(guid)).find(|id| is_wanted(*id)),
+            SchemaName::Id(id) => vec![id],
+            SchemaName::Guid(guid) => self.registry.ids_of_guid(&guid_text(guid)).collect(),
         }
+    }
+
+    /// The first of these schemas that the caller may read with all its references.
+    fn checked(&self, ids: &[i32], rights: &dyn Rights) -> Option<i32> {
+        let id = self.registry.checked_schema(ids, rights)?;
+        self.registry.check_references_of(id, rights).is_ok().then_some(id)
+    }
+
+    /// Whether the caller may see the reason of the last refusal, which can name fields of its schemas.
+    pub fn may_explain(&self, rights: &dyn Rights) -> bool {
+        self.last_valid.iter().flatten().all(|(_, (id, _))| self.checked(&[*id], rights).is_some())
     }
 
     fn prepare(&mut self, id: i32) -> Result<Arc<Codec>, String> {
@@ -192,7 +204,7 @@ impl<'a> RecordReader<'a> {
         if let Some(known) = self.readable.get(&name) {
             return known.clone();
         }
-        let id = self.find(name, |id| self.registry.may_read_schema(id, rights));
+        let id = self.checked(&self.ids_of(name), rights);
         let unknown = || format!("names a schema with {name}; there is none, or the caller may not read it");
         let found = id.ok_or_else(unknown).and_then(|id| Ok((id, self.prepare(id)?)));
         if self.readable.len() == MAX_REMEMBERED {

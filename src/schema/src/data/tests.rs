@@ -3,7 +3,7 @@
 use super::{Codecs, Encoder, Part, RecordReader, Refusal};
 use crate::{Registry, Rights};
 use serde_json::json;
-use thalweg_core::access::Operation;
+use thalweg_core::access::{Operation, Verdict};
 use thalweg_core::batch::Header;
 use thalweg_core::config::SchemaValidation::{self, Full, Id};
 use thalweg_proto::v1::SchemaFormat::{self, Avro, Json, Protobuf};
@@ -13,12 +13,16 @@ use thalweg_proto::{ApiError, v1};
 struct Prefix(&'static str);
 
 impl Rights for Prefix {
-    fn may_read(&self, subject: &str) -> bool {
+    fn read_verdict(&self, subject: &str) -> Verdict {
+        if self.may(Operation::Read, subject) { Verdict::Allowed } else { Verdict::NoRule }
+    }
+
+    fn may(&self, _: Operation, subject: &str) -> bool {
         subject.starts_with(self.0)
     }
 
     fn check(&self, _: Operation, subject: &str) -> Result<(), ApiError> {
-        self.may_read(subject).then_some(()).ok_or_else(|| ApiError::invalid("subject", "no"))
+        self.may(Operation::Read, subject).then_some(()).ok_or_else(|| ApiError::invalid("subject", "no"))
     }
 }
 

@@ -140,6 +140,7 @@ impl Registry {
             }
             reference.version = found.map_or(reference.version, |key| key.1);
         }
+        self.check_references(&schema, rights)?;
         (schema.metadata, schema.rule_set) = (
             normal_object(&schema.metadata, "the metadata")?,
             normal_object(&schema.rule_set, "the rule set")?,

@@ -6,6 +6,7 @@ use super::{
 };
 use std::collections::BTreeSet;
 use thalweg_core::ErrorCode;
+use thalweg_core::access::Operation;
 use thalweg_proto::internal::v1::StoredSchemaVersion;
 use thalweg_proto::{ApiError, v1};
 
@@ -31,7 +32,7 @@ impl Registry {
             if let Some((subject, number)) =
                 self.referrers_of(key).flat_map(|id| self.versions_with(id)).find(|other| holds(other))
             {
-                let other = if rights.may_read(subject) {
+                let other = if rights.may(Operation::Describe, subject) {
                     format!("version {number} of subject {subject:?}")
                 } else {
                     "another subject".to_owned()

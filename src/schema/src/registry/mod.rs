@@ -6,18 +6,21 @@ mod delete;
 mod read;
 mod records;
 mod register;
+mod rights;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod usage;
 
+pub use backup::Skipped;
 pub use candidate::check_size;
+pub use rights::{AllRights, Rights};
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
-use std::collections::HashSet;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::{MAX_SUBJECT_LEN, Operation};
+use thalweg_core::access::MAX_SUBJECT_LEN;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_proto::{ApiError, v1};
 
@@ -28,17 +31,6 @@ const LATEST: i32 = -1;
 
 /// A subject, and the number of one of its versions.
 type VersionKey = (Arc<str>, i32);
-
-/// The rights of a caller.
-pub trait Rights {
-    /// Whether the caller may read a subject.
-    fn may_read(&self, subject: &str) -> bool;
-
-    /// Checks that the caller may do this with a subject.
-    ///
-    /// Errors: `PERMISSION_DENIED`.
-    fn check(&self, operation: Operation, subject: &str) -> Result<(), ApiError>;
-}
 
 /// The result of a request that may change the registry.
 #[derive(Debug)]
@@ -161,9 +153,8 @@ impl Registry {
         keys.any(|(_, key)| self.is_live(key))
     }
 
-    /// Whether a schema exists, and the caller may read it.
-    pub(crate) fn may_read_schema(&self, id: i32, rights: &dyn Rights) -> bool {
-        self.may_read(self.versions_with(id), rights)
+    fn schema(&self, id: i32) -> Option<&v1::Schema> {
+        self.schemas.get(&id)?.schema.as_ref()
     }
 
     pub(crate) fn stored(&self, id: i32) -> Result<&Arc<StoredSchema>, ApiError> {
@@ -174,56 +165,12 @@ impl Registry {
         self.schemas.get(&id).ok_or_else(unknown)
     }
 
-    /// Whether the caller may read one of these versions: by its subject, or because a schema that it may read uses it.
-    fn may_read<'a>(&'a self, keys: impl IntoIterator<Item = &'a VersionKey>, rights: &dyn Rights) -> bool {
-        let (mut waiting, mut seen) = (Vec::new(), HashSet::new());
-        let mut keys = keys.into_iter();
-        while let Some(key) = keys.next().or_else(|| waiting.pop()) {
-            if rights.may_read(&key.0) {
-                return true;
-            }
-            waiting.extend(
-                self.referrers_of(key).filter(|id| seen.insert(*id)).flat_map(|id| self.versions_with(id)),
-            );
-        }
-        false
-    }
-
-    /// Checks that the caller may read this version. If there is none, it needs the right for the subject.
-    fn check_read(
-        &self,
-        subject: &str,
-        key: Option<&VersionKey>,
-        rights: &dyn Rights,
-    ) -> Result<(), ApiError> {
-        if rights.may_read(subject) || self.may_read(key, rights) {
-            Ok(())
-        } else {
-            rights.check(Operation::Read, subject)
-        }
-    }
-
-    /// Checks that the caller may read a version of the subject, or do this with it. Nothing is parsed for other callers.
-    fn check_may_search(
-        &self,
-        subject: &str,
-        operation: Operation,
-        rights: &dyn Rights,
-    ) -> Result<(), ApiError> {
-        let versions = self.versions_of(subject, true).map(|(key, _)| key);
-        if rights.may_read(subject) || self.may_read(versions, rights) {
-            Ok(())
-        } else {
-            rights.check(operation, subject)
-        }
-    }
-
     fn check_room(&self, records: &[SchemaRecord]) -> Result<(), ApiError> {
         let added: usize = records.iter().filter_map(|record| record.value.as_ref()).map(Bytes::len).sum();
         match self.bytes + added {
             0..=MAX_BYTES => Ok(()),
             _ => Err(forbidden(format!(
-                "the registry has {} MiB, which is its limit; delete versions permanently",
+                "the registry has {} MiB, which is its limit; see `thalweg schema usage`, and delete versions permanently",
                 MAX_BYTES >> 20
             ))),
         }

@@ -8,7 +8,7 @@ use prost::Message;
 use std::ops::Bound;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
+use thalweg_core::access::{Operation, Verdict};
 use thalweg_proto::internal::v1::StoredSchemaVersion;
 use thalweg_proto::{ApiError, v1};
 
@@ -44,18 +44,30 @@ impl Registry {
         Ok(())
     }
 
+    /// The ids that a request can mean. Equal schemas can share a GUID.
+    fn ids_of(&self, request: &v1::GetSchemaRequest) -> Vec<i32> {
+        match request.guid.as_str() {
+            "" => vec![request.id],
+            guid => self.ids_of_guid(&guid.to_ascii_lowercase()).collect(),
+        }
+    }
+
+    /// Whether [`get`](Self::get) finds the schema in this state. The audit log gets no line.
+    pub fn has_readable(&self, request: &v1::GetSchemaRequest, rights: &dyn Rights) -> bool {
+        let chosen = self.choose_schema(&self.ids_of(request), rights);
+        chosen.is_some_and(|(_, subject)| rights.may(Operation::Read, subject))
+    }
+
     /// Serves `GetSchema`. A schema that the caller may not read is not found.
     pub fn get(
         &self,
         request: &v1::GetSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<v1::GetSchemaResponse, ApiError> {
-        let is_readable = |id: &i32| self.may_read_schema(*id, rights);
-        let (found, name) = match request.guid.to_ascii_lowercase() {
-            guid if guid.is_empty() => (Some(request.id).filter(is_readable), format!("id {}", request.id)),
-            guid => {
-                (self.ids_of_guid(&guid).find(is_readable), format!("GUID {:?}", crate::shortened(&guid, 40)))
-            }
+        let found = self.checked_schema(&self.ids_of(request), rights);
+        let name = match request.guid.to_ascii_lowercase().as_str() {
+            "" => format!("id {}", request.id),
+            guid => format!("GUID {:?}", crate::shortened(guid, 40)),
         };
         let message = format!("there is no schema with {name}, or the caller may read none of its subjects");
         let id = found.ok_or_else(|| ApiError::new(ErrorCode::UnknownSchema, message).with_field("id"))?;
@@ -85,7 +97,8 @@ impl Registry {
         let mut version = self.describe(key, version, true)?;
         self.convert(&mut version.schema, request.as_descriptor)?;
         let referrers = self.referrers_of(key).take_while(|_| request.with_referenced_by);
-        let live = referrers.filter(|id| self.versions_with(*id).any(|key| self.is_live(key)));
+        let is_visible = |key: &VersionKey| self.is_live(key) && rights.may(Operation::Describe, &key.0);
+        let live = referrers.filter(|id| self.versions_with(*id).any(is_visible));
         Ok(v1::GetSchemaVersionResponse { version: Some(version), referenced_by: live.collect() })
     }
 
@@ -124,9 +137,10 @@ impl Registry {
         rights: &dyn Rights,
     ) -> Result<v1::ListSchemaVersionsResponse, ApiError> {
         let (subject, prefix) = (request.subject.as_str(), request.subject_prefix.as_str());
+        let needed = if request.with_schemas { Operation::Read } else { Operation::Describe };
         if !subject.is_empty() {
             check_subject(subject)?;
-            self.check_read(subject, None, rights)?;
+            rights.check(needed, subject)?;
         }
         let (first, number) = (subject.max(prefix), 0).max((&request.after_subject, request.after_version));
         let after: VersionKey = (Arc::from(first), number);
@@ -137,14 +151,14 @@ impl Registry {
             ),
         };
         let (mut page, mut bytes) = (v1::ListSchemaVersionsResponse::default(), 0);
-        // The subject of the last key, whether it may be read, and its latest version.
+        // The subject of the last key, whether it may be listed, and its latest version.
         let mut last = ("", false, None);
         for key in
             keys.take_while(|key| key.0.starts_with(prefix) && (subject.is_empty() || *key.0 == *subject))
         {
             if last.0 != &*key.0 {
                 let latest = request.latest_only.then(|| self.version(&key.0, LATEST, true)).flatten();
-                last = (&key.0, rights.may_read(&key.0), latest.map(|(key, _)| key));
+                last = (&key.0, rights.may(needed, &key.0), latest.map(|(key, _)| key));
             }
             let version =
                 self.versions.get(key).filter(|version| request.include_deleted || !version.is_deleted);
@@ -155,6 +169,10 @@ impl Registry {
             if page.versions.len() == PAGE.0 || bytes >= PAGE.1 {
                 page.has_more = true;
                 break;
+            }
+            if request.with_schemas && rights.read_verdict(&key.0) == Verdict::Allowed {
+                // The audit log names each subject that is read.
+                rights.check(Operation::Read, &key.0)?;
             }
             let version = self.describe(key, version, request.with_schemas)?;
             bytes += version.encoded_len();

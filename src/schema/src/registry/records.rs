@@ -51,6 +51,11 @@ impl Key {
         })
     }
 
+    /// The memory of a version or of settings with this key.
+    pub(super) fn entry_bytes(&self) -> usize {
+        ENTRY_BYTES + self.encode().len()
+    }
+
     /// The record that sets this key.
     pub(super) fn set(&self, value: &impl Message) -> SchemaRecord {
         SchemaRecord { key: self.encode().into(), value: Some(value.encode_to_vec().into()) }
@@ -60,6 +65,12 @@ impl Key {
     pub(super) fn delete(&self) -> SchemaRecord {
         SchemaRecord { key: self.encode().into(), value: None }
     }
+}
+
+/// The memory of a schema.
+pub(super) fn schema_bytes(stored: &StoredSchema) -> usize {
+    let references = stored.schema.as_ref().map_or(0, |schema| schema.references.len());
+    stored.encoded_len() + ENTRY_BYTES * (2 + references)
 }
 
 fn decode<T: Message + Default>(record: &SchemaRecord) -> Result<Option<T>, ApiError> {
@@ -130,7 +141,7 @@ impl Registry {
         }
         set(&mut self.by_fingerprint, (stored.fingerprint.clone(), id), adds);
         set(&mut self.by_guid, (stored.guid.clone(), id), adds);
-        let bytes = stored.encoded_len() + ENTRY_BYTES * (2 + references.len());
+        let bytes = schema_bytes(stored);
         self.bytes = if adds { self.bytes + bytes } else { self.bytes - bytes };
         self.highest_id = self.highest_id.max(id);
     }

@@ -9,7 +9,7 @@ use crate::compare::{Budget, MAX_PROBLEMS};
 use crate::invalid;
 use std::collections::HashMap;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
+use thalweg_core::access::{MAX_FREELY_IMPORTED_ID, Operation, Resource, Verdict};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
 use thalweg_proto::v1::{Compatibility, SubjectMode};
@@ -21,7 +21,7 @@ const MAX_VERSIONS: usize = 10_000;
 const MAX_IMPORTS: usize = 100;
 
 impl Registry {
-    /// Serves `RegisterSchema`. The caller has checked the right for an import.
+    /// Serves `RegisterSchema`. For an import, the caller has checked the right on the cluster.
     pub fn register(
         &self,
         request: &v1::RegisterSchemaRequest,
@@ -32,9 +32,7 @@ impl Registry {
         if request.id.into_iter().chain(request.version).any(|number| number < 1) {
             return Err(ApiError::invalid("version", "an id and a version are numbers from 1 on"));
         }
-        if request.id.is_none() {
-            self.check_may_search(subject, Operation::Write, rights)?;
-        }
+        self.check_may_search(subject, Operation::Write, rights)?;
         let settings = self.effective_settings(subject);
         let mut candidate = self.candidate(request.schema.as_ref(), rights)?;
         if let Some(id) = request.id.filter(|_| settings.mode() == SubjectMode::Import) {
@@ -76,7 +74,7 @@ impl Registry {
                 "subject {subject:?} is not in the mode IMPORT, so a new version cannot have an id"
             )));
         }
-        self.add(request, candidate, settings.compatibility())
+        self.add(request, candidate, settings.compatibility(), rights)
     }
 
     /// Adds the next version, if it is compatible.
@@ -85,6 +83,7 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         mut candidate: Candidate,
         level: Compatibility,
+        rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let (subject, number) = (request.subject.as_str(), self.next_number(&request.subject)?);
         if let Some(wanted) = request.version.filter(|wanted| *wanted != number) {
@@ -99,7 +98,7 @@ impl Registry {
                 )));
             }
         }
-        let problems = self.problems(&candidate, self.compared_versions(subject, level), level)?;
+        let problems = self.problems(&candidate, self.compared_versions(subject, level), level, rights)?;
         if !problems.is_empty() {
             let level = level.as_str_name().trim_start_matches("COMPATIBILITY_");
             let message = format!(
@@ -124,8 +123,12 @@ impl Registry {
         let same_text = self
             .by_fingerprint
             .range((stored.fingerprint.clone(), 0)..=(stored.fingerprint.clone(), i32::MAX));
+        // A restore can leave a schema without its versions. Its references may mean other schemas by now.
+        let has_same_references =
+            |id: &i32| candidate.schema.references.is_empty() || self.versions_with(*id).next().is_some();
         let known = same_text
             .map(|(_, id)| *id)
+            .filter(has_same_references)
             .find(|id| self.schemas.get(id).is_some_and(|other| is_same(other, &stored)));
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),
@@ -144,6 +147,13 @@ impl Registry {
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let subject = request.subject.as_str();
+        rights.check(Operation::Write, subject)?;
+        if id > self.highest_id.max(MAX_FREELY_IMPORTED_ID) {
+            rights.check(Operation::Write, Resource::ALL_SUBJECTS.name).map_err(|error| {
+                let message = format!("the id {id} leaves few ids to other subjects, and {}", error.message);
+                ApiError { message, ..error }
+            })?;
+        }
         let is_descriptor = candidate.parsed.forms.is_generated;
         let mut stored =
             candidate.to_stored(if is_descriptor { candidate.parsed.text() } else { &candidate.schema.text });
@@ -258,7 +268,7 @@ impl Registry {
             Some((_, found)) => Vec::from_iter(found.map(|(key, version)| (key.1, version.id))),
         };
         let candidate = self.candidate(request.schema.as_ref(), rights)?;
-        Ok(v1::CheckSchemaResponse { problems: self.problems(&candidate, versions, level)? })
+        Ok(v1::CheckSchemaResponse { problems: self.problems(&candidate, versions, level, rights)? })
     }
 
     /// Registers the imports of a check in a copy of this state, and checks the schema there.
@@ -317,6 +327,7 @@ impl Registry {
         candidate: &Candidate,
         versions: Vec<(i32, i32)>,
         level: Compatibility,
+        rights: &dyn Rights,
     ) -> Result<Vec<String>, ApiError> {
         use Compatibility::{Backward, BackwardTransitive, Forward, ForwardTransitive};
         let (mut budget, mut problems) = (Budget::default(), Vec::new());
@@ -336,6 +347,7 @@ impl Registry {
                 }));
             }
             if !problems.is_empty() {
+                self.check_references(schema, rights)?;
                 break;
             }
         }
@@ -348,12 +360,16 @@ impl Registry {
 struct AsReader<'a>(&'a dyn Rights);
 
 impl Rights for AsReader<'_> {
-    fn may_read(&self, subject: &str) -> bool {
-        self.0.may_read(subject)
+    fn may(&self, operation: Operation, subject: &str) -> bool {
+        self.0.may(operation, subject)
     }
 
     fn check(&self, _: Operation, subject: &str) -> Result<(), ApiError> {
-        if self.may_read(subject) { Ok(()) } else { self.0.check(Operation::Read, subject) }
+        self.0.check(Operation::Read, subject)
+    }
+
+    fn read_verdict(&self, subject: &str) -> Verdict {
+        self.0.read_verdict(subject)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::records::Key;
 use super::{Change, Registry, Rights, check_subject, forbidden};
+use thalweg_core::access::Operation;
 use thalweg_proto::v1::{Compatibility, SubjectMode, SubjectSettings};
 use thalweg_proto::{ApiError, v1};
 
@@ -62,7 +63,7 @@ impl Registry {
     ) -> Result<v1::DescribeSubjectResponse, ApiError> {
         if !request.subject.is_empty() {
             check_subject(&request.subject)?;
-            self.check_read(&request.subject, None, rights)?;
+            rights.check(Operation::DescribeConfigs, &request.subject)?;
         }
         Ok(self.settings_of(&request.subject))
     }

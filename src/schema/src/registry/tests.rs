@@ -1,12 +1,12 @@
 //! The rules of the registry. Each test with a link is a fault that another registry has had.
 
-use super::{Change, Registry, Rights};
+use super::{AllRights, Change, Registry, Rights, Skipped};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use std::collections::BTreeMap;
 use thalweg_core::ErrorCode as E;
-use thalweg_core::access::Operation;
+use thalweg_core::access::{Operation, Verdict};
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema};
 use thalweg_proto::v1::{Compatibility, SchemaFormat, SubjectMode};
 use thalweg_proto::{ApiError, v1};
@@ -16,12 +16,21 @@ struct Prefixes(&'static str, &'static str);
 const ALL: &Prefixes = &Prefixes("", "");
 
 impl Rights for Prefixes {
-    fn may_read(&self, subject: &str) -> bool {
-        subject.starts_with(self.0)
+    fn may(&self, operation: Operation, subject: &str) -> bool {
+        let reads = matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs);
+        subject.starts_with(if reads { self.0 } else { self.1 })
+    }
+
+    fn read_verdict(&self, subject: &str) -> Verdict {
+        match self.may(Operation::Read, subject) {
+            true => Verdict::Allowed,
+            false if subject.starts_with("denied") => Verdict::Denied,
+            false => Verdict::NoRule,
+        }
     }
 
     fn check(&self, operation: Operation, subject: &str) -> Result<(), ApiError> {
-        let may = subject.starts_with(if operation == Operation::Read { self.0 } else { self.1 });
+        let may = self.may(operation, subject);
         may.then_some(()).ok_or_else(|| ApiError::new(E::PermissionDenied, "no"))
     }
 }
@@ -411,15 +420,111 @@ fn a_copy_is_restored_unless_an_id_or_a_version_means_another_schema() {
 
     let mut new = Logged::default();
     new.register("own", plain("int")).unwrap();
-    new.now.restore(&old.now).unwrap().iter().for_each(|record| new.now.apply(record).unwrap());
-    assert_eq!(new.now.restore(&old.now).unwrap(), []);
+    new.now
+        .restore(&old.now, &[], &AllRights)
+        .unwrap()
+        .records
+        .iter()
+        .for_each(|record| new.now.apply(record).unwrap());
+    assert_eq!(new.now.restore(&old.now, &[], &AllRights).unwrap().records, []);
     assert_eq!(new.register("a", plain("bytes")), Ok((3, 4)));
     for (subject, text) in [("other", "bytes"), ("a", "long")] {
         let mut taken = Logged::default();
         taken.register("first", plain(if subject == "a" { "int" } else { text })).unwrap();
         taken.register(subject, plain(text)).unwrap();
-        assert_eq!(taken.now.restore(&old.now).map_err(|error| error.code), Err(E::PolicyViolation));
+        assert_eq!(taken.now.restore(&old.now, &[], &AllRights).unwrap_err().code, E::PolicyViolation);
     }
+}
+
+#[test]
+fn a_team_restores_its_own_subjects_and_leaves_the_others_restorable() {
+    let mut old = Logged::default();
+    old.register("shop-a", avro(r#""int""#)).unwrap();
+    old.register("pay-b", record("Money", A)).unwrap();
+    old.configure("", Compatibility::Full, SubjectMode::Unspecified).unwrap();
+    let shop = &Prefixes("shop", "shop");
+
+    let mut new = Logged::default();
+    assert_eq!(new.commit(new.now.restore(&old.now, &["pay-b".to_owned()], shop)), Err(E::PermissionDenied));
+    let skipped =
+        |subjects| Ok(Skipped { subjects, registry_settings: Some("compatibility FULL".to_owned()) });
+    assert_eq!(new.commit(new.now.restore(&old.now, &["shop-a".to_owned()], shop)), skipped(1));
+    assert_eq!((new.versions(true), new.now.schema_count()), (vec![("shop-a".to_owned(), 1, 1)], 1));
+    assert_eq!(new.get(2, false, ALL), Err(E::UnknownSchema));
+    new.configure("shop-i", Compatibility::Unspecified, SubjectMode::Import).unwrap();
+    let with_foreign_id = v1::RegisterSchemaRequest { id: Some(2), ..request("shop-i", avro(r#""long""#)) };
+    assert_eq!(new.send(with_foreign_id, shop), Err(E::PolicyViolation));
+    assert_eq!(new.commit(new.now.restore(&old.now, &[], ALL)), skipped(0));
+    assert_eq!(new.versions(true), old.versions(true));
+
+    old.register("shop-c", using("Money", "pay-b", record("Order", r#"{"name": "m", "type": "Money"}"#)))
+        .unwrap();
+    let restore_for = |subject: &str| Registry::default().restore(&old.now, &[subject.to_owned()], shop);
+    assert_eq!(restore_for("shop-a").unwrap().answer.subjects, 2);
+    assert_eq!(restore_for("shop-c").unwrap_err().code, E::PermissionDenied);
+    assert_eq!(new.commit(new.now.restore(&old.now, &[], shop)), skipped(0), "the reference is there");
+}
+
+#[test]
+fn an_id_that_a_restore_has_left_out_never_gets_another_meaning() {
+    let order = || using("Money", "pay", record("Order", r#"{"name": "m", "type": "Money"}"#));
+    let mut old = Logged::default();
+    old.register("pay", record("Money", A)).unwrap();
+    assert_eq!(old.register("shop", order()), Ok((1, 2)));
+    let shop = &Prefixes("shop", "shop");
+    for copy in [old.now.clone(), old.now.used_ids()] {
+        let mut new = Logged::default();
+        new.commit(new.now.restore(&copy, &[], shop)).unwrap();
+        assert_eq!(new.register("pay", record("Money", r#"{"name": "b", "type": "int"}"#)), Ok((1, 3)));
+        assert_eq!(
+            new.commit(new.now.restore(&old.now, &["shop".to_owned()], shop)),
+            Err(E::PolicyViolation)
+        );
+        assert_eq!(new.register("shop", order()), Ok((1, 4)));
+    }
+}
+
+#[test]
+fn no_reference_leads_to_a_denied_subject() {
+    let mut registry = Logged::default();
+    registry.register("denied", record("Money", A)).unwrap();
+    let order = using("Money", "denied", record("Order", r#"{"name": "m", "type": "Money"}"#));
+    registry.register("shop-a", order).unwrap();
+    let shop = &Prefixes("shop", "shop");
+    assert!(registry.get(2, false, shop).is_ok());
+    assert_eq!(registry.get(1, false, shop), Err(E::UnknownSchema));
+
+    let indirect = using("Order", "shop-a", record("Cart", r#"{"name": "o", "type": "Order"}"#));
+    assert_eq!(registry.send(request("shop-b", indirect), shop), Err(E::PermissionDenied));
+    let incompatible = record("Order", r#"{"name": "m", "type": "int"}"#);
+    assert_eq!(registry.send(request("shop-a", incompatible), shop), Err(E::PermissionDenied));
+    assert_eq!(registry.send(request("shop-a", record("Order", "")), shop), Ok((2, 3)));
+}
+
+#[test]
+fn an_import_needs_its_subject_and_cannot_use_up_the_ids_of_others() {
+    let mut registry = Logged::default();
+    registry.configure("", Compatibility::Unspecified, SubjectMode::Import).unwrap();
+    let import =
+        |subject, id| v1::RegisterSchemaRequest { id: Some(id), ..request(subject, avro(r#""int""#)) };
+    let shop = &Prefixes("", "shop");
+    assert_eq!(registry.send(import("pay", 7), shop), Err(E::PermissionDenied));
+    assert_eq!(registry.send(import("shop", i32::MAX), shop), Err(E::PermissionDenied));
+    assert_eq!(registry.send(import("shop", 7), shop), Ok((1, 7)));
+    assert_eq!(registry.send(import("pay", i32::MAX), ALL), Ok((1, i32::MAX)));
+}
+
+#[test]
+fn the_usage_has_deleted_versions_and_subjects_with_only_settings() {
+    let mut registry = Logged::default();
+    registry.register("shop", record("Order", A)).unwrap();
+    registry.delete("shop", None, false).unwrap();
+    registry.configure("pay", Compatibility::None, SubjectMode::Unspecified).unwrap();
+    let usage = registry.now.usage(ALL);
+    let counts = Vec::from_iter(usage.subjects.iter().map(|one| (one.subject.as_str(), one.version_count)));
+    assert_eq!(counts, [("shop", 1), ("pay", 0)]);
+    assert_eq!(usage.subjects.iter().map(|one| one.bytes).sum::<u64>(), usage.bytes);
+    assert_eq!(registry.now.usage(&Prefixes("pay", "pay")).subjects, usage.subjects[1..]);
 }
 
 /// Karapace sorts the keys of JSON, and stores the maps of generated code as lists of entries.

@@ -42,13 +42,10 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
             replication_factor,
             configs,
             without_schemas,
-            without_groups,
+            skip_denied_groups,
         }) => {
             if new_name.is_some() && topics.len() > 1 {
                 return Err(CliError::usage("--as needs a single topic"));
-            }
-            if without_groups {
-                check_knows_without_groups(admin).await?;
             }
             let stored = list(from_cluster.as_deref().unwrap_or_default()).await?;
             let visible = permissions::topic_qualifier(admin).await?;
@@ -74,7 +71,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                         replication_factor,
                         configs: configs.iter().cloned().collect(),
                         without_schemas,
-                        without_groups,
+                        skip_denied_groups,
                     })
                     .await
                 {
@@ -85,7 +82,12 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                     }
                 }
             }
-            restored.iter().for_each(warn_of_skipped_subjects);
+            restored.iter().for_each(warn_of_skipped);
+            if without_schemas && !restored.is_empty() {
+                eprintln!(
+                    "warning: without their schemas, the ids in the records can name other schemas of this cluster"
+                );
+            }
             match global.output {
                 OutputFormat::Text => print_lines(restored.iter().flat_map(report))?,
                 OutputFormat::Json => print_json(&restored.iter().map(restored_json).collect())?,
@@ -118,40 +120,35 @@ async fn require_topics(admin: &Admin, topics: &[&proto::StoredTopic]) -> Result
     Ok(())
 }
 
-/// Fails for an older broker, which would ignore `without_groups`. Exactly those brokers lack `DescribeRegistry`.
-async fn check_knows_without_groups(admin: &Admin) -> Result<(), CliError> {
-    match admin.describe_registry(&proto::DescribeRegistryRequest {}).await {
-        Err(ClientError::Transport(status)) if status.code() == tonic::Code::Unimplemented => {
-            Err(CliError::failed("the broker is too old for --without-groups")
-                .with_hint("upgrade all brokers"))
-        }
-        _ => Ok(()),
-    }
-}
-
 fn restore_error(error: ClientError) -> CliError {
     let hint = match (error.code(), error.api_error().and_then(|error| error.field.as_deref())) {
         (Some(ErrorCode::TopicAlreadyExists), _) => "choose another name with --as NEW-NAME",
-        (_, Some("without_groups")) => {
-            "ask for the permission, or leave the groups out with --without-groups"
+        (_, Some("skip_denied_groups")) => {
+            "ask for the permission, or leave such groups out with --skip-denied-groups"
         }
         (Some(ErrorCode::PermissionDenied), Some("without_schemas")) => {
             "ask for the permission, or leave the schemas out with --without-schemas"
         }
         (_, Some("without_schemas")) => {
-            "restore into a cluster without other schemas, or leave them out with --without-schemas"
+            "if a subject conflicts, delete it permanently; or leave the schemas out with --without-schemas"
         }
         _ => return refused(error, None),
     };
     CliError::failed(error).with_hint(hint)
 }
 
-fn warn_of_skipped_subjects(topic: &proto::RestoreStoredTopicResponse) {
+fn warn_of_skipped(topic: &proto::RestoreStoredTopicResponse) {
     if !topic.skipped_registry_settings.is_empty() {
         eprintln!(
-            "warning: the settings of the whole registry ({}) were not restored, because you may not change \
-             them; an administrator can set them with `thalweg schema configure`",
+            "warning: the settings of the whole registry ({}) were not restored; an administrator \
+             can set them with `thalweg schema configure`",
             topic.skipped_registry_settings
+        );
+    }
+    if topic.skipped_group_count > 0 {
+        eprintln!(
+            "warning: {} of the saved groups were not restored with {}, because you may not read them",
+            topic.skipped_group_count, topic.name
         );
     }
     if topic.skipped_subject_count > 0 {
@@ -284,6 +281,7 @@ fn restored_json(topic: &proto::RestoreStoredTopicResponse) -> Value {
         "is_folder_shared": topic.is_folder_shared,
         "schema_count": topic.schema_count,
         "skipped_subject_count": topic.skipped_subject_count,
+        "skipped_group_count": topic.skipped_group_count,
         "skipped_registry_settings": topic.skipped_registry_settings,
         "partitions": topic.partitions.iter().map(partition).collect::<Value>(),
         "groups": topic.groups.iter().map(group).collect::<Value>(),

@@ -202,13 +202,13 @@ async fn a_restore_adds_missing_schemas_and_refuses_conflicting_ids() {
     old.schemas.save(&tier).await.unwrap();
 
     let new = Cluster::start().await;
-    assert_eq!(new.schemas.restore(&client(), &tier, "old").await.unwrap(), 1);
-    assert_eq!(new.schemas.restore(&client(), &tier, "old").await.unwrap(), 0);
+    assert_eq!(new.schemas.restore(&client(), &tier, "old", "t").await.unwrap(), (1, Default::default()));
+    assert_eq!(new.schemas.restore(&client(), &tier, "old", "t").await.unwrap(), (0, Default::default()));
     new.validate(plain(&[VALID])).await.unwrap();
 
     let conflicting = Cluster::start().await;
     conflicting.register("a", LONG).await.unwrap();
-    let error = conflicting.schemas.restore(&client(), &tier, "old").await.unwrap_err();
+    let error = conflicting.schemas.restore(&client(), &tier, "old", "t").await.unwrap_err();
     assert_eq!(error.code, ErrorCode::PolicyViolation);
 }
 

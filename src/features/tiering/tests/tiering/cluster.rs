@@ -17,7 +17,7 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_tier::StoreLocation;
 use thalweg_tier::topics::SavedTopic;
-use thalweg_tiering::{GroupOffsets, SchemaBackup, Tiering};
+use thalweg_tiering::{GroupOffsets, RestoredSchemas, SchemaBackup, Tiering};
 
 /// The settings of a topic whose records leave the disk at once, and expire after ten minutes.
 pub const TIERED: [(&str, &str); 4] = [
@@ -131,6 +131,8 @@ pub struct Coordinator {
     /// The group's offset in partition 0 of `t`.
     pub offset: Mutex<i64>,
     pub is_down: Mutex<bool>,
+    /// Whether the next commit comes before the metadata with its topic.
+    pub is_behind: Mutex<bool>,
 }
 
 impl Coordinator {
@@ -173,6 +175,9 @@ impl GroupOffsets for Coordinator {
         _: &'a Caller,
         request: v1::CommitOffsetsRequest,
     ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
+        if std::mem::take(&mut *self.is_behind.lock()) {
+            return Box::pin(async { Err(ApiError::new(ErrorCode::UnknownTopic, "no such topic")) });
+        }
         *self.offset.lock() = request.offsets[0].offset;
         self.respond((v1::CommitOffsetsResponse::default(), no_charge()))
     }
@@ -183,7 +188,17 @@ impl SchemaBackup for Coordinator {
         self.respond(())
     }
 
-    fn restore<'a>(&'a self, _: &'a Caller, _: &'a BrokerTier, _: &'a str) -> CallFuture<'a, usize> {
-        self.respond(1)
+    fn reserve_ids<'a>(&'a self, _: &'a Caller, _: &'a BrokerTier, _: &'a str) -> CallFuture<'a, ()> {
+        self.respond(())
+    }
+
+    fn restore<'a>(
+        &'a self,
+        _: &'a Caller,
+        _: &'a BrokerTier,
+        _: &'a str,
+        _: &'a str,
+    ) -> CallFuture<'a, RestoredSchemas> {
+        self.respond(RestoredSchemas { added_schemas: 1, ..Default::default() })
     }
 }

@@ -207,3 +207,13 @@ async fn nothing_is_deleted_in_a_shared_folder_until_it_is_claimed() {
     assert!(copy.problems().is_empty());
     assert!(!objects.exists());
 }
+
+#[tokio::test(start_paused = true)]
+async fn offsets_are_restored_also_if_the_coordinator_learns_of_the_topic_late() {
+    let folder = TempDir::new().unwrap();
+    let old = Cluster::start("old", &folder).await;
+    let new = Cluster::start("new", &folder).await;
+    let request = from_old(old.create(&["a"]).await);
+    *new.coordinator.is_behind.lock() = true;
+    assert_eq!(new.restore(request).await.unwrap().groups[0].error, None);
+}
