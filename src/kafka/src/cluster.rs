@@ -21,7 +21,7 @@ use kafka_wire_core::{StrBytes, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::Endpoint;
-use thalweg_core::metadata::shards::INTERNAL_TOPICS;
+use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
 use thalweg_core::{ErrorCode, TopicId, TopicName};
 use thalweg_proto::{ApiError, v1};
 
@@ -68,7 +68,7 @@ async fn look_up_existing(call: &Call, names: Option<&[String]>) -> Result<v1::M
     let ask = |topics: &[String]| call.operations.metadata(v1::MetadataRequest { topics: topics.to_vec() });
     let Some(names) = names else {
         // The operation describes internal topics only if they are named.
-        let internal = INTERNAL_TOPICS.into_iter();
+        let internal = INTERNAL_TOPICS.iter().map(|topic| topic.name);
         let visible =
             internal.filter(|topic| call.operations.may(Operation::Describe, Resource::topic(topic)));
         let visible = Vec::from_iter(visible.map(str::to_owned));
@@ -234,10 +234,12 @@ async fn by_id(call: &Call, cluster: &Cluster<'_>, ids: BTreeSet<[u8; 16]>) -> V
     let mut topics = Vec::new();
     for topic_id in ids.into_iter().map(Uuid::from_bytes) {
         let name = name_of(&*call.operations, topic_id).await;
-        let error_code = match call.operations.may(Operation::Describe, Resource::topic(&name)) {
-            _ if name.is_empty() => codes::UNKNOWN_TOPIC_ID,
-            false => codes::TOPIC_AUTHORIZATION_FAILED,
-            true => {
+        let error_code = match &*name {
+            "" => codes::UNKNOWN_TOPIC_ID,
+            name if call.operations.check(Operation::Describe, Resource::topic(name)).is_err() => {
+                codes::TOPIC_AUTHORIZATION_FAILED
+            }
+            _ => {
                 let found = look_up(call, Some(&[name.to_string()])).await.unwrap_or_default();
                 topics.extend(found.topics.iter().map(|result| cluster.topic(result)));
                 continue;

@@ -58,7 +58,8 @@ pub(crate) async fn describe(call: &Call, request: DescribeQuorumRequest) -> Des
         message!(TopicData { topic_name: topic.topic_name.clone(), partitions: partitions.collect() })
     });
     let has_log = request.topics.iter().any(|topic| &*topic.topic_name == METADATA_TOPIC);
-    let nodes = endpoints.into_iter().filter(|_| has_log).map(|(node, Endpoint { host, port })| {
+    let has_nodes = has_log && call.header.version >= 2;
+    let nodes = endpoints.into_iter().filter(|_| has_nodes).map(|(node, Endpoint { host, port })| {
         let listener = message!(Listener { name: "CONTROLLER".into(), host: host.into(), port });
         message!(Node { node_id: id(node), listeners: vec![listener] })
     });

@@ -182,11 +182,17 @@ pub(crate) async fn elect_leaders(call: &Call, request: ElectLeadersRequest) -> 
             .collect(),
         None => present.iter().filter(|(_, one)| is_needed(one)).map(|(at, _)| at.clone()).collect(),
     };
-    let needed = wanted.iter().filter(|at| present.get(at).is_some_and(is_needed));
-    let needed = Vec::from_iter(
-        needed.map(|(topic, partition)| v1::TopicPartition { topic: topic.clone(), partition: *partition }),
-    );
+    let mut needed = Vec::new();
     let mut outcomes = HashMap::new();
+    for at @ (topic, partition) in wanted.iter().filter(|at| present.get(at).is_some_and(is_needed)) {
+        // A topic that the caller is denied must not fail the others.
+        let checked = call.check_topic(Operation::Operate, topic);
+        if checked.is_ok() {
+            needed.push(v1::TopicPartition { topic: topic.clone(), partition: *partition });
+        } else {
+            outcomes.insert(at.clone(), codes::of(&checked, codes::of_cluster));
+        }
+    }
     for some in needed.chunks(MAX_ELECTIONS) {
         let answer = call
             .operations

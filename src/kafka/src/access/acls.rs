@@ -194,17 +194,16 @@ pub(crate) async fn describe_acls(call: &Call, request: DescribeAclsRequest) -> 
     message!(DescribeAclsResponse { error_message: None, resources: resources.collect() })
 }
 
-/// Changes rules with as few operations as possible. If the caller may not change one, the others are still changed.
-async fn change_each<F: Future<Output = Result<(), ApiError>>>(
-    rules: &[v1::AccessRule],
-    change: impl Fn(Vec<v1::AccessRule>) -> F,
-) -> Vec<Result<(), Refusal>> {
+/// Adds rules with as few operations as possible. If the caller may not add one, the others are still added.
+async fn add_each(call: &Call, rules: &[v1::AccessRule]) -> Vec<Result<(), Refusal>> {
+    let add =
+        async |rules| call.operations.add_access_rules(v1::AddAccessRulesRequest { rules }).await.map(drop);
     let mut results = Vec::new();
     for some in rules.chunks(MAX_RULES) {
-        match change(some.to_vec()).await.map_err(refusal) {
+        match add(some.to_vec()).await.map_err(refusal) {
             Err((codes::CLUSTER_AUTHORIZATION_FAILED, _)) if some.len() > 1 => {
                 for one in some {
-                    results.push(change(vec![one.clone()]).await.map_err(refusal));
+                    results.push(add(vec![one.clone()]).await.map_err(refusal));
                 }
             }
             result => results.extend(vec![result; some.len()]),
@@ -218,10 +217,8 @@ pub(crate) async fn create_acls(call: &Call, request: CreateAclsRequest) -> Crea
     let rules = Vec::from_iter(
         request.creations.iter().map(|acl| allowed.clone().and_then(|()| to_rule(acl).map_err(refusal))),
     );
-    let add =
-        async |rules| call.operations.add_access_rules(v1::AddAccessRulesRequest { rules }).await.map(drop);
     let valid = Vec::from_iter(rules.iter().flatten().cloned());
-    let mut added = change_each(&valid, add).await.into_iter();
+    let mut added = add_each(call, &valid).await.into_iter();
     let results = rules.into_iter().map(|rule| {
         let result = rule.and_then(|_| added.next().expect("each rule has a result"));
         let (error_code, error_message) = result.err().unwrap_or_default();
@@ -239,20 +236,30 @@ pub(crate) async fn delete_acls(call: &Call, request: DeleteAclsRequest) -> Dele
             return message!(DeleteAclsResponse { filter_results: vec![refused; request.filters.len()] });
         }
     };
-    // A rule belongs to the first filter that matches it, so the answer is not larger than the list of all rules.
-    let mut take = |filter| Vec::from_iter(left.extract_if(.., |(_, acl)| matches(filter, acl)));
-    let matching = Vec::from_iter(request.filters.iter().map(&mut take));
-    let rules = Vec::from_iter(matching.iter().flatten().map(|(rule, _)| rule_to_proto(rule)));
-    let remove = async |rules| {
-        call.operations.remove_access_rules(v1::RemoveAccessRulesRequest { rules }).await.map(drop)
-    };
-    let mut removed = change_each(&rules, remove).await.into_iter();
-    let results = matching.into_iter().map(|of_filter| {
-        let acls = of_filter.into_iter().zip(&mut removed).map(|((_, mut acl), result)| {
-            (acl.error_code, acl.error_message) = result.err().unwrap_or_default();
-            acl
+    let mut filter_results = Vec::new();
+    for filter in &request.filters {
+        // A rule belongs to the first filter that deletes it, so the answer is not larger than the list of all rules.
+        let matching = Vec::from_iter(left.extract_if(.., |(_, acl)| matches(filter, acl)));
+        let rules = Vec::from_iter(matching.iter().map(|(rule, _)| rule_to_proto(rule)));
+        // The error is that of the filter, because clients ignore those of single rules.
+        filter_results.push(match remove(call, &rules).await.map_err(refusal) {
+            Ok(()) => {
+                let matching_acls = matching.into_iter().map(|(_, acl)| acl).collect();
+                message!(DeleteAclsFilterResult { error_message: None, matching_acls })
+            }
+            Err((error_code, error_message)) => {
+                left.extend(matching);
+                message!(DeleteAclsFilterResult { error_code, error_message })
+            }
         });
-        message!(DeleteAclsFilterResult { error_message: None, matching_acls: acls.collect() })
-    });
-    message!(DeleteAclsResponse { filter_results: results.collect() })
+    }
+    message!(DeleteAclsResponse { filter_results })
+}
+
+/// Removes rules. Up to [`MAX_RULES`] are removed together or not at all.
+async fn remove(call: &Call, rules: &[v1::AccessRule]) -> Result<(), ApiError> {
+    for some in rules.chunks(MAX_RULES) {
+        call.operations.remove_access_rules(v1::RemoveAccessRulesRequest { rules: some.to_vec() }).await?;
+    }
+    Ok(())
 }

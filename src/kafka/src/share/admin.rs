@@ -25,7 +25,9 @@ use thalweg_proto::{ApiError, v1};
 const MAX_GROUPS: usize = 1_000;
 
 async fn description(call: &Call, group: &str) -> Result<v1::DescribeQueueResponse, ApiError> {
-    call.operations.describe_queue(v1::DescribeQueueRequest { group_id: group.to_owned() }).await
+    call.operations
+        .describe_queue(v1::DescribeQueueRequest { group_id: group.to_owned(), settings_only: false })
+        .await
 }
 
 /// The id and the number of partitions of each of these topics that exists.
@@ -263,7 +265,8 @@ pub(crate) async fn settings(
     call: &Call,
     group: &str,
 ) -> Result<Vec<(&'static Key, String, bool)>, ApiError> {
-    match description(call, group).await {
+    let request = v1::DescribeQueueRequest { group_id: group.to_owned(), settings_only: true };
+    match call.operations.describe_queue(request).await {
         Ok(queue) => Ok(queue
             .settings
             .into_iter()

@@ -185,7 +185,7 @@ pub(crate) async fn delete(call: &Call, request: DeleteTopicsRequest) -> DeleteT
             Some(name) if id.is_zero() => named.push((name.into_string(), id)),
             None if !id.is_zero() => match name_of(&*call.operations, id).await {
                 name if name.is_empty() => refuse(None, id, codes::UNKNOWN_TOPIC_ID, "no topic has this id"),
-                name if call.operations.may(Operation::Describe, Resource::topic(&name)) => {
+                name if call.operations.check(Operation::Describe, Resource::topic(&name)).is_ok() => {
                     named.push((name.into_string(), id))
                 }
                 _ => refuse(
