@@ -1,13 +1,17 @@
 //! Access control, as users turn it on and use it.
 
+mod agreement;
 mod answers;
 mod audit;
 mod authority;
 mod certificates;
+mod commands;
 mod connections;
 mod delays;
 mod frames;
 mod http;
+mod isolation;
+mod jobs;
 pub mod kafka_logins;
 mod kafka_rights;
 mod names;
@@ -15,6 +19,7 @@ mod oidc;
 mod owners;
 mod paths;
 mod queues;
+mod quotas;
 mod resets;
 mod restored;
 mod roles;
@@ -22,6 +27,7 @@ mod schemas;
 mod secrets;
 mod server_ports;
 mod servers;
+mod shared_limits;
 mod warnings;
 
 use crate::harness::{Certificates, Cli, Dev, Output, RunningCommand, eventually};

@@ -7,7 +7,7 @@ use thalweg_runtime::telemetry::receiver::{OtlpReceiver, ReceivedLog};
 use thalweg_tests::kafka;
 
 /// The lines of the audit log. The server must write JSON.
-fn audit_lines(secured: &Secured) -> Vec<Value> {
+pub(super) fn audit_lines(secured: &Secured) -> Vec<Value> {
     let log = String::from_utf8(secured.dev.log()).unwrap();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     lines.filter(|line| line["target"] == "thalweg_audit").collect()
@@ -115,4 +115,23 @@ fn a_collector_receives_the_audit_log() {
     let line = runtime.block_on(waiting).unwrap().logs.into_iter().find(is_change).unwrap();
     assert_eq!(line.attributes["principal"], "user:admin");
     assert_eq!(line.attributes["request"], "allow user:billing read on topic \"events\"");
+}
+
+#[test]
+fn a_change_names_what_it_has_affected() {
+    let mut secured = Secured::start(&[("THALWEG_LOG_FORMAT", "json")]);
+    crate::schemas::register(secured.by("admin", &[]), "orders-value", "\"int\"");
+    secured.admin(&["schema", "delete", "orders-value"]);
+    secured.user("ann");
+    secured.admin(&["token", "delete", &secured.token_id("ann")]);
+    secured.dev.stop();
+
+    let lines = audit_lines(&secured);
+    let find = |field: &str, value: &str| lines.iter().find(|line| line[field] == value).expect(value);
+    assert_eq!(
+        find("method", "register_schema")["affected"],
+        "new version 1 of subject \"orders-value\", id 1"
+    );
+    assert!(find("method", "delete_schema_versions")["affected"].as_str().unwrap().contains("versions: [1]"));
+    assert_eq!(find("message", "token deleted")["principal"], "user:ann");
 }

@@ -347,3 +347,27 @@ async fn every_api_needs_its_rights_and_hides_what_exists() {
     let logins = [SaslHandshakeRequest::API_KEY.value(), SaslAuthenticateRequest::API_KEY.value()];
     assert_eq!(Vec::from_iter(caller.left.into_keys()), logins, "add the other APIs to the test");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_that_matches_a_foreign_rule_is_refused_as_a_whole() {
+    /// In a filter: every value.
+    const ANY: i8 = 1;
+    let secured = Secured::start(&[]);
+    secured.admin(&["acl", "add", "carol", "alter", "cluster", "shop"]);
+    secured.admin(&["acl", "add", "bank", "read", "bank"]);
+    let before = secured.admin(&["acl", "list"]).text();
+    let mut carol = secured.kafka_as("carol", &secured.user("carol")).await;
+    let request = with_one!(
+        DeleteAclsRequest.filters,
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY
+    );
+    let result = carol.call(3, &request).await.unwrap().filter_results.remove(0);
+    assert_eq!((result.error_code, result.matching_acls.len()), (31, 0), "CLUSTER_AUTHORIZATION_FAILED");
+    assert_eq!(secured.admin(&["acl", "list"]).text(), before);
+}

@@ -1,6 +1,7 @@
 //! Producer ids and member ids belong to the principal that got them.
 
 use super::{Secured, with_token};
+use crate::harness::eventually;
 use thalweg_core::ErrorCode;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
@@ -159,5 +160,9 @@ fn nobody_speaks_for_the_member_of_another_principal() {
         drop(groups.leave(with_token(&blue, leave)).await);
         assert_eq!(code(groups.poll(with_token(&red, poll)).await), None);
         assert_eq!(code(groups.commit_offsets(with_token(&red, commit)).await), None);
+    });
+    eventually("the audit log has the refusal", || {
+        let log = String::from_utf8(secured.dev.log()).unwrap();
+        log.lines().find(|line| line.contains("user:blue") && line.contains("another principal")).map(drop)
     });
 }

@@ -80,6 +80,8 @@ fn a_topic_that_was_named_before_access_control_was_required_needs_the_rights_to
     await_letters(&secured, 3);
 
     secured.dev.stop();
+    let log = String::from_utf8(secured.dev.log()).unwrap();
+    assert!(log.contains("dead letters of of-ann") && !log.contains("dead letters of of-admin"), "{log}");
     secured.dev.set_variable("THALWEG_ACCESS_CONTROL", "required");
     secured.dev.restart();
     reject_all(&secured);

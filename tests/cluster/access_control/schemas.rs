@@ -1,10 +1,12 @@
 //! The rights for schemas.
 
-use super::Secured;
+use super::{Secured, with_token};
 use crate::harness::eventually;
 use crate::http::Web;
 use crate::queues::json_of;
 use crate::schemas::{ORDER, decoded, numbered, register, try_register};
+use thalweg_proto::v1;
+use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_right_for_a_topic_reads_its_subjects_and_a_new_version_needs_more() {
@@ -61,4 +63,32 @@ fn a_record_is_decoded_only_with_schemas_that_the_reader_may_read() {
         "{}",
         read.stderr
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_record_does_not_reveal_a_denied_schema() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "wages", "--config", "value.schema.validation=full"]);
+    let schema = r#"{"type": "record", "name": "Wage", "fields": [{"name": "severance", "type": "int"}]}"#;
+    register(secured.by("admin", &[]), "wages-value", schema);
+    let token = secured.user("ann");
+    secured.admin(&["acl", "add", "ann", "write", "wages"]);
+    let mut producer =
+        ProducerServiceClient::connect(format!("http://{}", secured.dev.addr())).await.unwrap();
+    let without_fields = "\0\0\0\0\x01";
+    let mut refusals = async || {
+        let records = vec![v1::Record { value: Some(without_fields.into()), ..Default::default() }];
+        let payload = Some(v1::produce_request::Payload::Records(v1::RecordSet { records }));
+        let request = v1::ProduceRequest { topic: "wages".to_owned(), payload, ..Default::default() };
+        let unary = producer.produce(with_token(&token, request)).await.unwrap_err();
+        let streamed = secured.by("ann", &["produce", "wages"]).input(without_fields).run();
+        [unary.message().to_owned(), streamed.stderr]
+    };
+    for refusal in refusals().await {
+        assert!(refusal.contains("severance"), "{refusal}");
+    }
+    secured.admin(&["acl", "add", "ann", "read", "subject:wages-*", "--deny"]);
+    for refusal in refusals().await {
+        assert!(!refusal.contains("severance") && refusal.contains("no right to read"), "{refusal}");
+    }
 }

@@ -151,6 +151,8 @@ fn the_schemas_reach_the_store_before_their_records_and_return_with_them() {
 
     let new = start(&store, 1);
     let restore = |more: &[&str]| new.cli(&["cluster", "store", "restore", "t"]).args(more).run();
+    let listed = crate::queues::json_of(new.cli(&["cluster", "store"]));
+    let old_topic = listed[0]["topic_id"].as_str().unwrap().to_owned();
     register(new.cli(&[]), "own", &numbered(2));
     restore(&[]).refused(&["the id 1 belongs to another schema", "--without-schemas"]);
     new.cli(&["schema", "delete", "own"]).run().ok();
@@ -159,4 +161,10 @@ fn the_schemas_reach_the_store_before_their_records_and_return_with_them() {
     assert_eq!(decoded(new.cli(&[]), "t").text(), "{\"id\":1,\"note\":\"\"}\n");
     assert_eq!(register(new.cli(&[]), "own", &numbered(2)), 3);
     new.cli(&["produce", "t"]).input("text").run().refused(&["id of a schema"]);
+    drop(new);
+
+    let bare = start(&store, 1);
+    let restored = bare.cli(&["cluster", "store", "restore", &old_topic, "--without-schemas"]).run().ok();
+    assert!(restored.stderr.contains("can name other schemas"), "{}", restored.stderr);
+    assert_eq!(register(bare.cli(&[]), "own", &numbered(2)), 3, "the ids of the records stay unused");
 }

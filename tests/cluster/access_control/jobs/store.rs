@@ -12,7 +12,7 @@ use crate::transactions::lost_outcomes::lose_controller;
 pub const RESTORES: &[Job] = &[
     ("list stored topics", |job| job.lists("cluster store", "TOPIC")),
     ("restore a stored topic", |job| {
-        job.changes("cluster store restore TOPIC --without-groups --without-schemas", &[IN_TOPIC]);
+        job.changes("cluster store restore TOPIC --skip-denied-groups --without-schemas", &[IN_TOPIC]);
     }),
     ("restore a stored topic with its groups and schemas", |job| {
         let schema = shows("schema list", "TOPIC-value");
