@@ -4113,8 +4113,11 @@ type RestoreStoredTopicResponse struct {
 	SkippedRegistrySettings string `protobuf:"bytes,8,opt,name=skipped_registry_settings,json=skippedRegistrySettings,proto3" json:"skipped_registry_settings,omitempty"`
 	// The number of groups that skip_denied_groups has left out.
 	SkippedGroupCount uint32 `protobuf:"varint,9,opt,name=skipped_group_count,json=skippedGroupCount,proto3" json:"skipped_group_count,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Up to 20 schema ids that one of the two clusters has, and that the other may have used for a schema that it has
+	// deleted permanently. Records that were written with the deleted schema would decode wrongly.
+	AmbiguousSchemaIds []int32 `protobuf:"varint,10,rep,packed,name=ambiguous_schema_ids,json=ambiguousSchemaIds,proto3" json:"ambiguous_schema_ids,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicResponse) Reset() {
@@ -4208,6 +4211,13 @@ func (x *RestoreStoredTopicResponse) GetSkippedGroupCount() uint32 {
 		return x.SkippedGroupCount
 	}
 	return 0
+}
+
+func (x *RestoreStoredTopicResponse) GetAmbiguousSchemaIds() []int32 {
+	if x != nil {
+		return x.AmbiguousSchemaIds
+	}
+	return nil
 }
 
 // The restored records of a partition.
@@ -4737,7 +4747,7 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
-	"\x13_replication_factor\"\xaf\x03\n" +
+	"\x13_replication_factor\"\xe1\x03\n" +
 	"\x1aRestoreStoredTopicResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\n" +
@@ -4749,7 +4759,9 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\fschema_count\x18\x06 \x01(\rR\vschemaCount\x122\n" +
 	"\x15skipped_subject_count\x18\a \x01(\rR\x13skippedSubjectCount\x12:\n" +
 	"\x19skipped_registry_settings\x18\b \x01(\tR\x17skippedRegistrySettings\x12.\n" +
-	"\x13skipped_group_count\x18\t \x01(\rR\x11skippedGroupCount\"\xf0\x01\n" +
+	"\x13skipped_group_count\x18\t \x01(\rR\x11skippedGroupCount\x120\n" +
+	"\x14ambiguous_schema_ids\x18\n" +
+	" \x03(\x05R\x12ambiguousSchemaIds\"\xf0\x01\n" +
 	"\x11RestoredPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x03R\vstartOffset\x12\x1d\n" +

@@ -6209,6 +6209,10 @@ pub struct RestoreStoredTopicResponse {
     /// The number of groups that skip_denied_groups has left out.
     #[prost(uint32, tag = "9")]
     pub skipped_group_count: u32,
+    /// Up to 20 schema ids that one of the two clusters has, and that the other may have used for a schema that it has
+    /// deleted permanently. Records that were written with the deleted schema would decode wrongly.
+    #[prost(int32, repeated, tag = "10")]
+    pub ambiguous_schema_ids: ::prost::alloc::vec::Vec<i32>,
 }
 /// The restored records of a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -128,11 +128,12 @@ impl SchemaBackup for RegistryAdapter {
         topic: &'a str,
     ) -> CallFuture<'a, RestoredSchemas> {
         Box::pin(async move {
-            let (added_schemas, skipped) = self.0.restore(caller, tier, owner, topic).await?;
+            let (added_schemas, warnings) = self.0.restore(caller, tier, owner, topic).await?;
             Ok(RestoredSchemas {
                 added_schemas,
-                skipped_subjects: skipped.subjects,
-                skipped_settings: skipped.registry_settings,
+                skipped_subjects: warnings.skipped_subjects,
+                skipped_settings: warnings.skipped_settings,
+                ambiguous_ids: warnings.ambiguous_ids,
             })
         })
     }

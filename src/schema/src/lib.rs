@@ -20,7 +20,7 @@ mod tests;
 pub use data::{Codecs, Encoder, MAX_JSON_BYTES, Missed, Part, RecordReader, Refusal, STACK_BYTES};
 pub use imports::{defined_types, imports};
 pub use parsed::{Parsed, Referenced};
-pub use registry::{AllRights, Change, Registry, Rights, Skipped, check_size, check_subject};
+pub use registry::{AllRights, Change, Registry, RestoreWarnings, Rights, check_size, check_subject};
 
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;

@@ -157,7 +157,9 @@ fn the_schemas_reach_the_store_before_their_records_and_return_with_them() {
     restore(&[]).refused(&["the id 1 belongs to another schema", "--without-schemas"]);
     new.cli(&["schema", "delete", "own"]).run().ok();
     new.cli(&["schema", "delete", "own", "--permanent"]).run().ok();
-    assert!(restore(&[]).ok().text().contains("added 2 schemas"));
+    let restored = restore(&[]).ok();
+    assert!(restored.text().contains("added 2 schemas"));
+    assert!(restored.stderr.contains("the schema ids [1] may also"), "{}", restored.stderr);
     assert_eq!(decoded(new.cli(&[]), "t").text(), "{\"id\":1,\"note\":\"\"}\n");
     assert_eq!(register(new.cli(&[]), "own", &numbered(2)), 3);
     new.cli(&["produce", "t"]).input("text").run().refused(&["id of a schema"]);

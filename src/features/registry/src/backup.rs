@@ -16,7 +16,7 @@ use thalweg_core::access::SUBJECT_SUFFIXES;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition, SchemaRecord};
-use thalweg_schema::{AllRights, Change, Registry, Skipped};
+use thalweg_schema::{AllRights, Change, Registry, RestoreWarnings};
 use thalweg_tier::TierError;
 use thalweg_tier::schemas::SavedCopy;
 use tokio::sync::Semaphore;
@@ -99,7 +99,7 @@ impl Schemas {
     }
 
     /// Adds the schemas that the cluster with the id `owner` has saved to this registry. Returns how many
-    /// were new, and what was left out.
+    /// were new, and the warnings.
     ///
     /// Errors: `PERMISSION_DENIED` if the subjects of `topic` would be left out. `POLICY_VIOLATION` if an id or a version means another schema here.
     pub fn restore<'a>(
@@ -108,12 +108,12 @@ impl Schemas {
         tier: &'a BrokerTier,
         owner: &'a str,
         topic: &'a str,
-    ) -> CallFuture<'a, (usize, Skipped)> {
+    ) -> CallFuture<'a, (usize, RestoreWarnings)> {
         Box::pin(async move {
             let required = SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"));
             match self.load(tier, owner).await? {
                 Some(copy) => self.import(caller, Arc::new(copy), &required).await,
-                None => Ok((0, Skipped::default())),
+                None => Ok((0, RestoreWarnings::default())),
             }
         })
     }
@@ -139,8 +139,9 @@ impl Schemas {
         caller: &Caller,
         copy: Arc<Registry>,
         required: &[String],
-    ) -> Result<(usize, Skipped), ApiError> {
+    ) -> Result<(usize, RestoreWarnings), ApiError> {
         let mut first_count = None;
+        let mut first_warnings = None;
         'plan: while Instant::now() < caller.until() {
             let base = self.replica.current(caller).await?;
             let count_before = *first_count.get_or_insert(base.registry.schema_count());
@@ -149,14 +150,16 @@ impl Schemas {
             let required = required.to_vec();
             let access = caller.access.clone();
             let plan = move || base.registry.restore(&copy, &required, &SubjectRights(&access));
-            let Change { records, answer: skipped } = on_worker(&self.workers, plan).await??;
+            let Change { records, answer } = on_worker(&self.workers, plan).await??;
+            // A later plan sees the writes of this one.
+            let warnings = first_warnings.get_or_insert(answer);
             for records in split_into_writes(records) {
                 match self.replica.write(caller, &state, records).await? {
                     Written::Yes(written) => state = written,
                     Written::No | Written::Perhaps => continue 'plan,
                 }
             }
-            return Ok((state.registry.schema_count().saturating_sub(count_before), skipped));
+            return Ok((state.registry.schema_count().saturating_sub(count_before), warnings.clone()));
         }
         Err(ApiError::new(
             ErrorCode::RequestTimedOut,

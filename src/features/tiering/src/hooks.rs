@@ -63,4 +63,6 @@ pub struct RestoredSchemas {
     pub skipped_subjects: usize,
     /// The settings of the whole registry as text, if they were left out.
     pub skipped_settings: Option<String>,
+    /// Ids that may have named different schemas in the two clusters.
+    pub ambiguous_ids: Vec<i32>,
 }

@@ -153,6 +153,7 @@ async fn restore(
         schema_count: count(schemas.added_schemas).unsigned_abs(),
         skipped_subject_count: count(schemas.skipped_subjects).unsigned_abs(),
         skipped_group_count,
+        ambiguous_schema_ids: schemas.ambiguous_ids,
         skipped_registry_settings: schemas.skipped_settings.unwrap_or_default(),
     })
 }

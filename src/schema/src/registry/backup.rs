@@ -10,16 +10,21 @@ use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchemaVersion};
 use thalweg_proto::{ApiError, v1};
 
+/// The most ids in a warning.
+const MAX_AMBIGUOUS_IDS: usize = 20;
+
 /// For each subject that a restore would change: the operations that this needs.
 type NeededRights<'a> = BTreeMap<&'a str, BTreeSet<Operation>>;
 
-/// What a restore leaves out.
+/// What the caller of a restore must be told.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Skipped {
-    /// The number of subjects that the caller may not change, or that reference such a subject.
-    pub subjects: usize,
+pub struct RestoreWarnings {
+    /// The number of subjects that are left out: the caller may not change them, or one that they reference.
+    pub skipped_subjects: usize,
     /// The settings of the whole registry as text, if the caller may not change them or the registry has schemas already.
-    pub registry_settings: Option<String>,
+    pub skipped_settings: Option<String>,
+    /// Ids that one registry has, and that the other may have used for a schema that it has deleted permanently.
+    pub ambiguous_ids: Vec<i32>,
 }
 
 impl Registry {
@@ -43,7 +48,7 @@ impl Registry {
         copy: &Registry,
         required: &[String],
         rights: &dyn Rights,
-    ) -> Result<Change<Skipped>, ApiError> {
+    ) -> Result<Change<RestoreWarnings>, ApiError> {
         let needed = self.needed_rights(copy);
         let causes = self.subjects_to_skip(copy, &needed, rights);
         let skipped = BTreeSet::from_iter(causes.keys().copied());
@@ -59,9 +64,14 @@ impl Registry {
         self.check_room(&records)?;
         let gets_settings = needed.contains_key("") && !skipped.contains("");
         let lacks_settings = !gets_settings && !self.settings.contains_key("");
-        let answer = Skipped {
-            subjects: skipped.iter().filter(|subject| !subject.is_empty()).count(),
-            registry_settings: copy.settings.get("").filter(|_| lacks_settings).map(settings_text),
+        let answer = RestoreWarnings {
+            skipped_subjects: skipped.iter().filter(|subject| !subject.is_empty()).count(),
+            skipped_settings: copy.settings.get("").filter(|_| lacks_settings).map(settings_text),
+            ambiguous_ids: self
+                .ids_removed_in(copy)
+                .chain(copy.ids_removed_in(self))
+                .take(MAX_AMBIGUOUS_IDS)
+                .collect(),
         };
         Ok(Change { records, answer })
     }
@@ -94,6 +104,14 @@ impl Registry {
             }
         }
         Ok(())
+    }
+
+    /// The ids of this state that `other` has used up without having a schema for them.
+    fn ids_removed_in<'a>(&'a self, other: &'a Registry) -> impl Iterator<Item = i32> {
+        self.schemas
+            .range(..=other.highest_id)
+            .map(|(id, _)| *id)
+            .filter(|id| !other.schemas.contains_key(id))
     }
 
     /// Whether a version of a copy is missing here, or has another schema.

@@ -12,7 +12,7 @@ mod settings;
 mod tests;
 mod usage;
 
-pub use backup::Skipped;
+pub use backup::RestoreWarnings;
 pub use candidate::check_size;
 pub use rights::{AllRights, Rights};
 

@@ -1,6 +1,6 @@
 //! The rules of the registry. Each test with a link is a fault that another registry has had.
 
-use super::{AllRights, Change, Registry, Rights, Skipped};
+use super::{AllRights, Change, Registry, RestoreWarnings, Rights};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
@@ -446,8 +446,13 @@ fn a_team_restores_its_own_subjects_and_leaves_the_others_restorable() {
 
     let mut new = Logged::default();
     assert_eq!(new.commit(new.now.restore(&old.now, &["pay-b".to_owned()], shop)), Err(E::PermissionDenied));
-    let skipped =
-        |subjects| Ok(Skipped { subjects, registry_settings: Some("compatibility FULL".to_owned()) });
+    let skipped = |subjects| {
+        Ok(RestoreWarnings {
+            skipped_subjects: subjects,
+            skipped_settings: Some("compatibility FULL".to_owned()),
+            ambiguous_ids: Vec::new(),
+        })
+    };
     assert_eq!(new.commit(new.now.restore(&old.now, &["shop-a".to_owned()], shop)), skipped(1));
     assert_eq!((new.versions(true), new.now.schema_count()), (vec![("shop-a".to_owned(), 1, 1)], 1));
     assert_eq!(new.get(2, false, ALL), Err(E::UnknownSchema));
@@ -460,7 +465,7 @@ fn a_team_restores_its_own_subjects_and_leaves_the_others_restorable() {
     old.register("shop-c", using("Money", "pay-b", record("Order", r#"{"name": "m", "type": "Money"}"#)))
         .unwrap();
     let restore_for = |subject: &str| Registry::default().restore(&old.now, &[subject.to_owned()], shop);
-    assert_eq!(restore_for("shop-a").unwrap().answer.subjects, 2);
+    assert_eq!(restore_for("shop-a").unwrap().answer.skipped_subjects, 2);
     assert_eq!(restore_for("shop-c").unwrap_err().code, E::PermissionDenied);
     assert_eq!(new.commit(new.now.restore(&old.now, &[], shop)), skipped(0), "the reference is there");
 }
@@ -481,6 +486,18 @@ fn an_id_that_a_restore_has_left_out_never_gets_another_meaning() {
             Err(E::PolicyViolation)
         );
         assert_eq!(new.register("shop", order()), Ok((1, 4)));
+    }
+}
+
+#[test]
+fn a_restore_warns_of_an_id_that_either_registry_has_deleted() {
+    let (mut deleted, mut kept) = (Logged::default(), Logged::default());
+    deleted.register("a", avro(r#""int""#)).unwrap();
+    deleted.delete("a", None, false).and_then(|_| deleted.delete("a", None, true)).unwrap();
+    kept.register("b", avro(r#""long""#)).unwrap();
+    kept.register("c", avro(r#""string""#)).unwrap();
+    for (target, copy) in [(&deleted, &kept), (&kept, &deleted)] {
+        assert_eq!(target.now.restore(&copy.now, &[], ALL).unwrap().answer.ambiguous_ids, [1]);
     }
 }
 

@@ -672,7 +672,7 @@ class RestoreStoredTopicRequest(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ...) -> None: ...
 
 class RestoreStoredTopicResponse(_message.Message):
-    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count")
+    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count", "ambiguous_schema_ids")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -682,6 +682,7 @@ class RestoreStoredTopicResponse(_message.Message):
     SKIPPED_SUBJECT_COUNT_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_REGISTRY_SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_GROUP_COUNT_FIELD_NUMBER: _ClassVar[int]
+    AMBIGUOUS_SCHEMA_IDS_FIELD_NUMBER: _ClassVar[int]
     name: str
     partitions: _containers.RepeatedCompositeFieldContainer[RestoredPartition]
     groups: _containers.RepeatedCompositeFieldContainer[RestoredGroup]
@@ -691,7 +692,8 @@ class RestoreStoredTopicResponse(_message.Message):
     skipped_subject_count: int
     skipped_registry_settings: str
     skipped_group_count: int
-    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ...) -> None: ...
+    ambiguous_schema_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ..., ambiguous_schema_ids: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RestoredPartition(_message.Message):
     __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms", "missing_segments")

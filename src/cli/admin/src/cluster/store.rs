@@ -82,7 +82,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                     }
                 }
             }
-            restored.iter().for_each(warn_of_skipped);
+            restored.iter().for_each(print_warnings);
             if without_schemas && !restored.is_empty() {
                 eprintln!(
                     "warning: without their schemas, the ids in the records can name other schemas of this cluster"
@@ -130,19 +130,26 @@ fn restore_error(error: ClientError) -> CliError {
             "ask for the permission, or leave the schemas out with --without-schemas"
         }
         (_, Some("without_schemas")) => {
-            "if a subject conflicts, delete it permanently; or leave the schemas out with --without-schemas"
+            "restore into a cluster without other schemas, or leave them out with --without-schemas"
         }
         _ => return refused(error, None),
     };
     CliError::failed(error).with_hint(hint)
 }
 
-fn warn_of_skipped(topic: &proto::RestoreStoredTopicResponse) {
+fn print_warnings(topic: &proto::RestoreStoredTopicResponse) {
     if !topic.skipped_registry_settings.is_empty() {
         eprintln!(
             "warning: the settings of the whole registry ({}) were not restored; an administrator \
              can set them with `thalweg schema configure`",
             topic.skipped_registry_settings
+        );
+    }
+    if !topic.ambiguous_schema_ids.is_empty() {
+        eprintln!(
+            "warning: the schema ids {:?} may also have named schemas that this cluster or the old one has deleted \
+             permanently; records of such schemas would decode wrongly",
+            topic.ambiguous_schema_ids
         );
     }
     if topic.skipped_group_count > 0 {
@@ -281,6 +288,7 @@ fn restored_json(topic: &proto::RestoreStoredTopicResponse) -> Value {
         "is_folder_shared": topic.is_folder_shared,
         "schema_count": topic.schema_count,
         "skipped_subject_count": topic.skipped_subject_count,
+        "ambiguous_schema_ids": topic.ambiguous_schema_ids,
         "skipped_group_count": topic.skipped_group_count,
         "skipped_registry_settings": topic.skipped_registry_settings,
         "partitions": topic.partitions.iter().map(partition).collect::<Value>(),
