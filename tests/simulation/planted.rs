@@ -81,11 +81,13 @@ fn stored_seed(bug: Bug) -> Plan {
         Bug::NextMarkerDecides => without_safeguards(15),
         Bug::MoveBeforeGivenBack => without_safeguards(9),
         Bug::AckBeforeSync => without_safeguards(8),
-        Bug::UnfencedOwner | Bug::LostMarkerStays => without_safeguards(7),
+        Bug::UnfencedOwner => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => without_safeguards(3),
-        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex => without_safeguards(2),
-        Bug::TopicKnownByName => with_safeguards(2),
+        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::LostMarkerStays => {
+            without_safeguards(2)
+        }
+        Bug::TopicKnownByName => with_safeguards(4),
         _ => without_safeguards(1),
     }
 }
