@@ -140,7 +140,9 @@ impl Audit {
         if let Some(Repeats { event, repeated, dropped }) =
             self.count(&self.refusals, origin.principal, (origin, &why.message))
         {
-            let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
+            let principal = name(origin.principal);
+            let address = text(origin.address);
+            let path = origin.path;
             tracing::info!(
                 target: "thalweg_audit",
                 principal, token = origin.token, address, path, why = why.message, event, repeated, dropped, "throttled"
@@ -220,7 +222,9 @@ impl Audit {
     /// Logs that a caller has opened a stream.
     pub fn opened(&self, origin: Origin<'_>, rule: &str) {
         if let Some(Repeats { event, repeated, dropped }) = self.count(&self.uses, origin.principal, origin) {
-            let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
+            let principal = name(origin.principal);
+            let address = text(origin.address);
+            let path = origin.path;
             tracing::info!(target: "thalweg_audit", principal, token = origin.token, address, path, rule, event, repeated, dropped, "stream opened");
         }
     }
@@ -250,7 +254,8 @@ impl Audit {
     }
 
     fn count(&self, events: &Events, caller: Option<&Principal>, event: impl Hash) -> Option<Repeats> {
-        let (caller, key) = (events.hasher.hash_one(caller), events.hasher.hash_one(event));
+        let caller = events.hasher.hash_one(caller);
+        let key = events.hasher.hash_one(event);
         events.count(caller, key, Instant::now(), &self.last_event)
     }
 }
@@ -336,7 +341,9 @@ fn decided(
     rule: &str,
     &Repeats { event, repeated, dropped }: &Repeats,
 ) {
-    let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
+    let principal = name(origin.principal);
+    let address = text(origin.address);
+    let path = origin.path;
     tracing::info!(
         target: "thalweg_audit",
         principal, token = origin.token, address, path, %operation, %resource, rule, event, repeated, dropped, "{decision}"

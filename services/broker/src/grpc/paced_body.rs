@@ -98,7 +98,8 @@ impl PacedBody {
         if let Some(end) = end {
             self.held = data.split_off(end);
             self.message.skip(&self.held);
-            let (throttle, what) = (throttle.clone(), self.what);
+            let throttle = throttle.clone();
+            let what = self.what;
             self.pause = Some(Box::pin(async move { throttle.wait_until_paid(what).await }));
         }
         data

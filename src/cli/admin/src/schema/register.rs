@@ -13,7 +13,9 @@ use thalweg_core::access::{Operation, Resource};
 
 pub(super) async fn run(admin: &Admin, file: SchemaFile, normalize: bool) -> Output {
     let (schema, imports) = imports::read(&file)?;
-    let (mut lines, mut values, mut numbers) = (Vec::new(), Vec::new(), HashMap::new());
+    let mut lines = Vec::new();
+    let mut values = Vec::new();
+    let mut numbers = HashMap::new();
     let own = proto::SchemaImport { subject: file.subject.clone(), schema: Some(schema) };
     let schemas = Vec::from_iter(imports.into_iter().chain([own]));
     if schemas.len() > 1 {
@@ -70,7 +72,8 @@ async fn require_writes(
     if permissions::may(admin, Operation::Write, Resource::ALL_SUBJECTS).await? {
         return Ok(());
     }
-    let (mut numbers, mut changed) = (HashMap::new(), HashSet::new());
+    let mut numbers = HashMap::new();
+    let mut changed = HashSet::new();
     for proto::SchemaImport { subject, schema } in schemas {
         let schema = with_numbers(schema.clone(), &numbers);
         let uses_new_version =

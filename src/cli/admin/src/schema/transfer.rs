@@ -30,7 +30,8 @@ pub(super) async fn print(admin: Admin) -> Result<(), CliError> {
 }
 
 pub(super) async fn export(admin: Admin, args: &TransferArgs) -> Output {
-    let (other, content) = (Rest::of(args)?, exported(admin).await?);
+    let other = Rest::of(args)?;
+    let content = exported(admin).await?;
     if let Some(other) = other {
         return Registry::Other(other).write(&content).await;
     }
@@ -75,7 +76,9 @@ impl Registry {
         for (subject, settings) in &plan.settings {
             self.configure(subject, settings).await?;
         }
-        let (all, added, deleted) = (content.versions.len(), plan.added.len(), plan.deleted.len());
+        let all = content.versions.len();
+        let added = plan.added.len();
+        let deleted = plan.deleted.len();
         let unchanged = all - added;
         let line = format!(
             "copied {added} versions, and marked {deleted} as deleted; {unchanged} were there already"
