@@ -4,8 +4,8 @@ use crate::internal::v1 as internal;
 use crate::{ApiError, v1};
 use thalweg_core::Timestamp;
 use thalweg_core::access::{
-    AccessChange, AccessRule, Login, Operation, PasswordHash, PatternType, Principal, Quota, ResourceType,
-    RoleMember, ScramChange, ScramKeys, ScramMechanism, Token, TokenId, User,
+    AccessChange, AccessRule, Login, Operation, PasswordHash, PatternType, Principal, Quota, Reader,
+    ResourceType, RoleMember, ScramChange, ScramKeys, ScramMechanism, Token, TokenId, User,
 };
 
 /// The domain's value of an operation. `None` if it is unknown or not set.
@@ -143,8 +143,27 @@ impl TryFrom<internal::ScramKeys> for ScramKeys {
     }
 }
 
+fn issuer_to_proto(issuer: &Reader) -> internal::CredentialIssuer {
+    internal::CredentialIssuer {
+        principal: issuer.principal.to_string(),
+        roles: issuer.roles.iter().map(Principal::to_string).collect(),
+    }
+}
+
+fn issuer(issuer: internal::CredentialIssuer) -> Result<Reader, ApiError> {
+    Ok(Reader {
+        principal: principal(&issuer.principal, "issuer")?,
+        roles: issuer.roles.iter().map(|role| principal(role, "issuer")).collect::<Result<_, _>>()?,
+        is_super_user: false,
+    })
+}
+
 fn hashed(token: &Token) -> internal::HashedToken {
-    internal::HashedToken { description: Some(token_to_proto(token)), hash: token.hash.to_vec().into() }
+    internal::HashedToken {
+        description: Some(token_to_proto(token)),
+        hash: token.hash.to_vec().into(),
+        issuer: token.issuer.as_ref().map(issuer_to_proto),
+    }
 }
 
 fn password_to_proto(user: &User) -> internal::HashedPassword {
@@ -154,6 +173,7 @@ fn password_to_proto(user: &User) -> internal::HashedPassword {
         salt: user.password.as_ref().map(|password| password.salt.to_vec().into()).unwrap_or_default(),
         hash: user.password.as_ref().map(|password| password.hash.to_vec().into()).unwrap_or_default(),
         scram: user.scram.iter().map(scram_to_proto).collect(),
+        issuers: user.issuers.iter().map(issuer_to_proto).collect(),
     }
 }
 
@@ -176,6 +196,7 @@ pub fn change_to_proto(change: &AccessChange) -> internal::AccessChange {
             mechanism: change.mechanism.as_str().to_owned(),
             keys: change.keys.as_ref().map(scram_to_proto),
             set_at_ms: change.changed.as_millis(),
+            issuer: change.issuer.as_ref().map(issuer_to_proto),
         }),
         AccessChange::AddLogin(login) => Change::AddLogin(internal::LoginToken {
             token: Some(hashed(&login.token)),
@@ -264,6 +285,7 @@ impl TryFrom<internal::HashedToken> for Token {
             label: description.label,
             created: Timestamp(description.created_at_ms),
             expires: description.expires_at_ms.map(Timestamp),
+            issuer: token.issuer.map(issuer).transpose()?,
         })
     }
 }
@@ -283,6 +305,7 @@ impl TryFrom<internal::HashedPassword> for User {
             password,
             scram: user.scram.into_iter().map(ScramKeys::try_from).collect::<Result<_, _>>()?,
             changed: Timestamp(user.set_at_ms),
+            issuers: user.issuers.into_iter().map(issuer).collect::<Result<_, _>>()?,
         })
     }
 }
@@ -328,6 +351,7 @@ impl TryFrom<internal::AccessChange> for AccessChange {
                 mechanism: mechanism(&change.mechanism)?,
                 keys: change.keys.map(ScramKeys::try_from).transpose()?,
                 changed: Timestamp(change.set_at_ms),
+                issuer: change.issuer.map(issuer).transpose()?,
             }),
             Change::AddLogin(login) => AccessChange::AddLogin(login.try_into()?),
         })
@@ -368,14 +392,26 @@ mod tests {
             label: "ci".to_owned(),
             created: Timestamp(1),
             expires: Some(Timestamp(2)),
+            issuer: None,
         };
         let password = Some(PasswordHash { salt: [4; 16], hash: [5; 32] });
         let (mechanism, changed) = (ScramMechanism::Sha256, Timestamp(3));
         let [salt, stored_key, server_key] = [6, 7, 8].map(|byte| vec![byte; 32].into());
         let keys = ScramKeys { mechanism, iterations: 4_096, salt, stored_key, server_key };
-        let person =
-            User { principal: token.principal.clone(), password, scram: vec![keys.clone()], changed };
-        let scram = ScramChange { principal: token.principal.clone(), mechanism, keys: Some(keys), changed };
+        let person = User {
+            principal: token.principal.clone(),
+            password,
+            scram: vec![keys.clone()],
+            changed,
+            issuers: Vec::new(),
+        };
+        let scram = ScramChange {
+            principal: token.principal.clone(),
+            mechanism,
+            keys: Some(keys),
+            changed,
+            issuer: None,
+        };
         let mut changes: Vec<_> = rules.clone().map(AccessChange::AddRule).collect();
         changes.extend(rules.map(AccessChange::RemoveRule));
         changes.extend([

@@ -18,6 +18,18 @@ impl v1::Record {
 }
 
 impl v1::DecodedRecord {
+    /// Why data that names a schema does not decode. `parts` says whether the key and the value count.
+    pub fn problem_in(&self, parts: [bool; 2]) -> Option<String> {
+        let named = [("key", &self.key), ("value", &self.value)];
+        named.into_iter().zip(parts).find_map(|((name, data), counts)| {
+            let data = data.as_ref()?;
+            // A small binary number begins like the id 0.
+            let names_schema = data.schema_id.map_or(data.names_schema, |id| id != 0);
+            let has_failed = counts && names_schema && !data.problem.is_empty();
+            has_failed.then(|| format!("its {name} does not decode: {}", data.problem))
+        })
+    }
+
     /// The JSON of the key and of the value, where they have decoded.
     pub fn json(&self) -> [Option<&str>; 2] {
         [&self.key, &self.value]

@@ -2079,9 +2079,11 @@ type CheckAccessRequest struct {
 	// Treat the check as an attempt of the caller: if the broker would refuse the operation, fail with PERMISSION_DENIED
 	// and write that to the audit log. Otherwise the response has only `allowed`. `principal` must be empty. Use it before
 	// the first of several changes.
-	Enforce       bool `protobuf:"varint,5,opt,name=enforce,proto3" json:"enforce,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Enforce bool `protobuf:"varint,5,opt,name=enforce,proto3" json:"enforce,omitempty"`
+	// With `enforce`: also fail unless the caller may delete the credentials of these users. At most 1,000.
+	ManagedPrincipals []string `protobuf:"bytes,6,rep,name=managed_principals,json=managedPrincipals,proto3" json:"managed_principals,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CheckAccessRequest) Reset() {
@@ -2147,6 +2149,13 @@ func (x *CheckAccessRequest) GetEnforce() bool {
 		return x.Enforce
 	}
 	return false
+}
+
+func (x *CheckAccessRequest) GetManagedPrincipals() []string {
+	if x != nil {
+		return x.ManagedPrincipals
+	}
+	return nil
 }
 
 // The decision.
@@ -2446,13 +2455,14 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"\x10SetQuotaResponse\"\x13\n" +
 	"\x11ListQuotasRequest\"?\n" +
 	"\x12ListQuotasResponse\x12)\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x11.thalweg.v1.QuotaR\x06quotas\"\xeb\x01\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x11.thalweg.v1.QuotaR\x06quotas\"\x9a\x02\n" +
 	"\x12CheckAccessRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x129\n" +
 	"\toperation\x18\x02 \x01(\x0e2\x1b.thalweg.v1.AccessOperationR\toperation\x12=\n" +
 	"\rresource_type\x18\x03 \x01(\x0e2\x18.thalweg.v1.ResourceTypeR\fresourceType\x12#\n" +
 	"\rresource_name\x18\x04 \x01(\tR\fresourceName\x12\x18\n" +
-	"\aenforce\x18\x05 \x01(\bR\aenforce\"\xb8\x01\n" +
+	"\aenforce\x18\x05 \x01(\bR\aenforce\x12-\n" +
+	"\x12managed_principals\x18\x06 \x03(\tR\x11managedPrincipals\"\xb8\x01\n" +
 	"\x13CheckAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.thalweg.v1.AccessRuleR\x04rule\x12\"\n" +

@@ -4006,8 +4006,11 @@ type RestoreStoredTopicRequest struct {
 	WithoutSchemas bool `protobuf:"varint,6,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
 	// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
 	SkipDeniedGroups bool `protobuf:"varint,7,opt,name=skip_denied_groups,json=skipDeniedGroups,proto3" json:"skip_denied_groups,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Topics that the caller will restore next, with their old names and the same options. If the caller lacks a
+	// permission for one of them, nothing changes. Only their ids count. At most 1,000.
+	NextTopics    []*StoredTopic `protobuf:"bytes,8,rep,name=next_topics,json=nextTopics,proto3" json:"next_topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicRequest) Reset() {
@@ -4087,6 +4090,13 @@ func (x *RestoreStoredTopicRequest) GetSkipDeniedGroups() bool {
 		return x.SkipDeniedGroups
 	}
 	return false
+}
+
+func (x *RestoreStoredTopicRequest) GetNextTopics() []*StoredTopic {
+	if x != nil {
+		return x.NextTopics
+	}
+	return nil
 }
 
 // What was restored.
@@ -4734,7 +4744,7 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\vsaved_at_ms\x18\x06 \x01(\x03R\tsavedAtMs\x12\x1f\n" +
 	"\vgroup_count\x18\a \x01(\rR\n" +
 	"groupCount\x12'\n" +
-	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x95\x03\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xcf\x03\n" +
 	"\x19RestoreStoredTopicRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -4743,7 +4753,9 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01\x12L\n" +
 	"\aconfigs\x18\x05 \x03(\v22.thalweg.v1.RestoreStoredTopicRequest.ConfigsEntryR\aconfigs\x12'\n" +
 	"\x0fwithout_schemas\x18\x06 \x01(\bR\x0ewithoutSchemas\x12,\n" +
-	"\x12skip_denied_groups\x18\a \x01(\bR\x10skipDeniedGroups\x1a:\n" +
+	"\x12skip_denied_groups\x18\a \x01(\bR\x10skipDeniedGroups\x128\n" +
+	"\vnext_topics\x18\b \x03(\v2\x17.thalweg.v1.StoredTopicR\n" +
+	"nextTopics\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
@@ -4943,62 +4955,63 @@ var file_thalweg_v1_admin_proto_depIdxs = []int32{
 	63, // 34: thalweg.v1.ListStoredTopicsResponse.topics:type_name -> thalweg.v1.StoredTopic
 	75, // 35: thalweg.v1.StoredTopic.error:type_name -> thalweg.v1.Error
 	74, // 36: thalweg.v1.RestoreStoredTopicRequest.configs:type_name -> thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
-	66, // 37: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
-	67, // 38: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
-	75, // 39: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
-	1,  // 40: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
-	6,  // 41: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
-	9,  // 42: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
-	12, // 43: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
-	17, // 44: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
-	19, // 45: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
-	22, // 46: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
-	24, // 47: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
-	29, // 48: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
-	31, // 49: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
-	35, // 50: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
-	38, // 51: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
-	40, // 52: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
-	42, // 53: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
-	44, // 54: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
-	46, // 55: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
-	53, // 56: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
-	56, // 57: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
-	59, // 58: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
-	61, // 59: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
-	64, // 60: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
-	68, // 61: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
-	48, // 62: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
-	51, // 63: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
-	4,  // 64: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
-	7,  // 65: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
-	10, // 66: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
-	13, // 67: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
-	18, // 68: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
-	20, // 69: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
-	23, // 70: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
-	26, // 71: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
-	30, // 72: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
-	33, // 73: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
-	36, // 74: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
-	39, // 75: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
-	41, // 76: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
-	43, // 77: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
-	45, // 78: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
-	47, // 79: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
-	54, // 80: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
-	57, // 81: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
-	60, // 82: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
-	62, // 83: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
-	65, // 84: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
-	69, // 85: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
-	49, // 86: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
-	52, // 87: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
-	64, // [64:88] is the sub-list for method output_type
-	40, // [40:64] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	63, // 37: thalweg.v1.RestoreStoredTopicRequest.next_topics:type_name -> thalweg.v1.StoredTopic
+	66, // 38: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
+	67, // 39: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
+	75, // 40: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
+	1,  // 41: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
+	6,  // 42: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
+	9,  // 43: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
+	12, // 44: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
+	17, // 45: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
+	19, // 46: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
+	22, // 47: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
+	24, // 48: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
+	29, // 49: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
+	31, // 50: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
+	35, // 51: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
+	38, // 52: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
+	40, // 53: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
+	42, // 54: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
+	44, // 55: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
+	46, // 56: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
+	53, // 57: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
+	56, // 58: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
+	59, // 59: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
+	61, // 60: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
+	64, // 61: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
+	68, // 62: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
+	48, // 63: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
+	51, // 64: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
+	4,  // 65: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
+	7,  // 66: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
+	10, // 67: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
+	13, // 68: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
+	18, // 69: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
+	20, // 70: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
+	23, // 71: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
+	26, // 72: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
+	30, // 73: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
+	33, // 74: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
+	36, // 75: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
+	39, // 76: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
+	41, // 77: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
+	43, // 78: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
+	45, // 79: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
+	47, // 80: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
+	54, // 81: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
+	57, // 82: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
+	60, // 83: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
+	62, // 84: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
+	65, // 85: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
+	69, // 86: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
+	49, // 87: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
+	52, // 88: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
+	65, // [65:89] is the sub-list for method output_type
+	41, // [41:65] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_admin_proto_init() }

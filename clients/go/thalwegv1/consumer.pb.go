@@ -2224,7 +2224,9 @@ type SearchResult struct {
 	// The number of offsets at the start of the range that are deleted. They are not in `rest`.
 	DeletedOffsets int64 `protobuf:"varint,5,opt,name=deleted_offsets,json=deletedOffsets,proto3" json:"deleted_offsets,omitempty"`
 	// Why the search has stopped at `rest`.
-	Error         *Error `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	Error *Error `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	// With `decode`: one of the records that were left out although they might match, because they do not decode.
+	Undecoded     *UndecodedRecord `protobuf:"bytes,7,opt,name=undecoded,proto3" json:"undecoded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2301,6 +2303,68 @@ func (x *SearchResult) GetError() *Error {
 	return nil
 }
 
+func (x *SearchResult) GetUndecoded() *UndecodedRecord {
+	if x != nil {
+		return x.Undecoded
+	}
+	return nil
+}
+
+// A record that names a schema, and does not decode with it.
+type UndecodedRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its offset.
+	Offset int64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The reason, for people.
+	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndecodedRecord) Reset() {
+	*x = UndecodedRecord{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndecodedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndecodedRecord) ProtoMessage() {}
+
+func (x *UndecodedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndecodedRecord.ProtoReflect.Descriptor instead.
+func (*UndecodedRecord) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *UndecodedRecord) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *UndecodedRecord) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // A record that matches.
 type FoundRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2316,7 +2380,7 @@ type FoundRecord struct {
 
 func (x *FoundRecord) Reset() {
 	*x = FoundRecord{}
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[24]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2392,7 @@ func (x *FoundRecord) String() string {
 func (*FoundRecord) ProtoMessage() {}
 
 func (x *FoundRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[24]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2405,7 @@ func (x *FoundRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRecord.ProtoReflect.Descriptor instead.
 func (*FoundRecord) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FoundRecord) GetRecord() *Record {
@@ -2553,7 +2617,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\v_end_offset\"k\n" +
 	"\x0eSearchResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.SearchResultR\aresults\x12%\n" +
-	"\x0esearched_bytes\x18\x02 \x01(\x04R\rsearchedBytes\"\xc3\x02\n" +
+	"\x0esearched_bytes\x18\x02 \x01(\x04R\rsearchedBytes\"\xfe\x02\n" +
 	"\fSearchResult\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.thalweg.v1.FoundRecordR\arecords\x12+\n" +
 	"\x04rest\x18\x02 \x01(\v2\x17.thalweg.v1.SearchRangeR\x04rest\x12\"\n" +
@@ -2561,9 +2625,13 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01\x125\n" +
 	"\x14reached_timestamp_ms\x18\x04 \x01(\x03H\x01R\x12reachedTimestampMs\x88\x01\x01\x12'\n" +
 	"\x0fdeleted_offsets\x18\x05 \x01(\x03R\x0edeletedOffsets\x12'\n" +
-	"\x05error\x18\x06 \x01(\v2\x11.thalweg.v1.ErrorR\x05errorB\r\n" +
+	"\x05error\x18\x06 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x129\n" +
+	"\tundecoded\x18\a \x01(\v2\x1b.thalweg.v1.UndecodedRecordR\tundecodedB\r\n" +
 	"\v_end_offsetB\x17\n" +
-	"\x15_reached_timestamp_ms\"\xa3\x01\n" +
+	"\x15_reached_timestamp_ms\"C\n" +
+	"\x0fUndecodedRecord\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\"\xa3\x01\n" +
 	"\vFoundRecord\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.thalweg.v1.RecordR\x06record\x123\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x19.thalweg.v1.RecordOutcomeR\aoutcome\x123\n" +
@@ -2614,7 +2682,7 @@ func file_thalweg_v1_consumer_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_consumer_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_thalweg_v1_consumer_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_thalweg_v1_consumer_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_thalweg_v1_consumer_proto_goTypes = []any{
 	(RecordFormat)(0),            // 0: thalweg.v1.RecordFormat
 	(TailStart)(0),               // 1: thalweg.v1.TailStart
@@ -2644,71 +2712,73 @@ var file_thalweg_v1_consumer_proto_goTypes = []any{
 	(*SearchRange)(nil),          // 25: thalweg.v1.SearchRange
 	(*SearchResponse)(nil),       // 26: thalweg.v1.SearchResponse
 	(*SearchResult)(nil),         // 27: thalweg.v1.SearchResult
-	(*FoundRecord)(nil),          // 28: thalweg.v1.FoundRecord
-	nil,                          // 29: thalweg.v1.TailPosition.OffsetsEntry
-	(IsolationLevel)(0),          // 30: thalweg.v1.IsolationLevel
-	(Routing)(0),                 // 31: thalweg.v1.Routing
-	(*Error)(nil),                // 32: thalweg.v1.Error
-	(*RecordSet)(nil),            // 33: thalweg.v1.RecordSet
-	(*Record)(nil),               // 34: thalweg.v1.Record
-	(*DecodedRecord)(nil),        // 35: thalweg.v1.DecodedRecord
+	(*UndecodedRecord)(nil),      // 28: thalweg.v1.UndecodedRecord
+	(*FoundRecord)(nil),          // 29: thalweg.v1.FoundRecord
+	nil,                          // 30: thalweg.v1.TailPosition.OffsetsEntry
+	(IsolationLevel)(0),          // 31: thalweg.v1.IsolationLevel
+	(Routing)(0),                 // 32: thalweg.v1.Routing
+	(*Error)(nil),                // 33: thalweg.v1.Error
+	(*RecordSet)(nil),            // 34: thalweg.v1.RecordSet
+	(*Record)(nil),               // 35: thalweg.v1.Record
+	(*DecodedRecord)(nil),        // 36: thalweg.v1.DecodedRecord
 }
 var file_thalweg_v1_consumer_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.FetchRequest.partitions:type_name -> thalweg.v1.FetchPartition
-	30, // 1: thalweg.v1.FetchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	31, // 1: thalweg.v1.FetchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
 	0,  // 2: thalweg.v1.FetchRequest.format:type_name -> thalweg.v1.RecordFormat
-	31, // 3: thalweg.v1.FetchRequest.routing:type_name -> thalweg.v1.Routing
+	32, // 3: thalweg.v1.FetchRequest.routing:type_name -> thalweg.v1.Routing
 	7,  // 4: thalweg.v1.FetchResponse.partitions:type_name -> thalweg.v1.PartitionData
-	32, // 5: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
-	33, // 6: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
+	33, // 5: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
+	34, // 6: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
 	8,  // 7: thalweg.v1.PartitionData.skipped:type_name -> thalweg.v1.SkippedRecords
 	10, // 8: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
 	11, // 9: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
 	13, // 10: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
 	15, // 11: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
 	0,  // 12: thalweg.v1.FetchStreamStart.format:type_name -> thalweg.v1.RecordFormat
-	30, // 13: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	31, // 14: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
+	31, // 13: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	32, // 14: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
 	12, // 15: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
 	14, // 16: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
 	7,  // 17: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
 	1,  // 18: thalweg.v1.TailRequest.start:type_name -> thalweg.v1.TailStart
-	30, // 19: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	31, // 19: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
 	18, // 20: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.TailPosition
-	29, // 21: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
-	34, // 22: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
+	30, // 21: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
+	35, // 22: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
 	8,  // 23: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
 	18, // 24: thalweg.v1.TailResponse.position:type_name -> thalweg.v1.TailPosition
 	21, // 25: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
-	30, // 26: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	31, // 27: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
+	31, // 26: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	32, // 27: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
 	2,  // 28: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
 	23, // 29: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
-	32, // 30: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
+	33, // 30: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
 	25, // 31: thalweg.v1.SearchRequest.ranges:type_name -> thalweg.v1.SearchRange
-	30, // 32: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	31, // 32: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
 	27, // 33: thalweg.v1.SearchResponse.results:type_name -> thalweg.v1.SearchResult
-	28, // 34: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
+	29, // 34: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
 	25, // 35: thalweg.v1.SearchResult.rest:type_name -> thalweg.v1.SearchRange
-	32, // 36: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
-	34, // 37: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
-	3,  // 38: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
-	35, // 39: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
-	4,  // 40: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
-	9,  // 41: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
-	17, // 42: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
-	20, // 43: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
-	24, // 44: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
-	6,  // 45: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
-	16, // 46: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
-	19, // 47: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
-	22, // 48: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
-	26, // 49: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
-	45, // [45:50] is the sub-list for method output_type
-	40, // [40:45] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	33, // 36: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
+	28, // 37: thalweg.v1.SearchResult.undecoded:type_name -> thalweg.v1.UndecodedRecord
+	35, // 38: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
+	3,  // 39: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
+	36, // 40: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
+	4,  // 41: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
+	9,  // 42: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
+	17, // 43: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
+	20, // 44: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
+	24, // 45: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
+	6,  // 46: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
+	16, // 47: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
+	19, // 48: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
+	22, // 49: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
+	26, // 50: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
+	46, // [46:51] is the sub-list for method output_type
+	41, // [41:46] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_consumer_proto_init() }
@@ -2744,7 +2814,7 @@ func file_thalweg_v1_consumer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_consumer_proto_rawDesc), len(file_thalweg_v1_consumer_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1890,7 +1890,9 @@ type DecodedData struct {
 	// The id of the schema that the data names.
 	SchemaId *int32 `protobuf:"varint,3,opt,name=schema_id,json=schemaId,proto3,oneof" json:"schema_id,omitempty"`
 	// The format of that schema, if the schema is known.
-	Format        SchemaFormat `protobuf:"varint,4,opt,name=format,proto3,enum=thalweg.v1.SchemaFormat" json:"format,omitempty"`
+	Format SchemaFormat `protobuf:"varint,4,opt,name=format,proto3,enum=thalweg.v1.SchemaFormat" json:"format,omitempty"`
+	// Whether the data or a header names a schema, by its id or its GUID.
+	NamesSchema   bool `protobuf:"varint,5,opt,name=names_schema,json=namesSchema,proto3" json:"names_schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1951,6 +1953,13 @@ func (x *DecodedData) GetFormat() SchemaFormat {
 		return x.Format
 	}
 	return SchemaFormat_SCHEMA_FORMAT_UNSPECIFIED
+}
+
+func (x *DecodedData) GetNamesSchema() bool {
+	if x != nil {
+		return x.NamesSchema
+	}
+	return false
 }
 
 // JSON to encode.
@@ -2390,12 +2399,13 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x19.thalweg.v1.DecodedRecordR\arecords\"i\n" +
 	"\rDecodedRecord\x12)\n" +
 	"\x03key\x18\x01 \x01(\v2\x17.thalweg.v1.DecodedDataR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.thalweg.v1.DecodedDataR\x05value\"\x9d\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.thalweg.v1.DecodedDataR\x05value\"\xc0\x01\n" +
 	"\vDecodedData\x12\x12\n" +
 	"\x04json\x18\x01 \x01(\tR\x04json\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12 \n" +
 	"\tschema_id\x18\x03 \x01(\x05H\x00R\bschemaId\x88\x01\x01\x120\n" +
-	"\x06format\x18\x04 \x01(\x0e2\x18.thalweg.v1.SchemaFormatR\x06formatB\f\n" +
+	"\x06format\x18\x04 \x01(\x0e2\x18.thalweg.v1.SchemaFormatR\x06format\x12!\n" +
+	"\fnames_schema\x18\x05 \x01(\bR\vnamesSchemaB\f\n" +
 	"\n" +
 	"_schema_id\"\x88\x01\n" +
 	"\x13EncodeValuesRequest\x12\x18\n" +

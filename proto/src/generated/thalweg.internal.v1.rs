@@ -826,6 +826,9 @@ pub struct HashedPassword {
     /// The keys for SCRAM.
     #[prost(message, repeated, tag = "5")]
     pub scram: ::prost::alloc::vec::Vec<ScramKeys>,
+    /// The administrators with limited rights who have set the password or the keys.
+    #[prost(message, repeated, tag = "6")]
+    pub issuers: ::prost::alloc::vec::Vec<CredentialIssuer>,
 }
 /// What the cluster stores of a password for one mechanism of SCRAM (RFC 5802).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -859,6 +862,19 @@ pub struct ScramChange {
     /// When the change was made, in milliseconds since 1970.
     #[prost(int64, tag = "4")]
     pub set_at_ms: i64,
+    /// The administrator with limited rights who makes the change.
+    #[prost(message, optional, tag = "5")]
+    pub issuer: ::core::option::Option<CredentialIssuer>,
+}
+/// An administrator who knows the secret of a credential.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CredentialIssuer {
+    /// The administrator's principal.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// The roles from its identity provider: `role:NAME`.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The token of a user who has logged in.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -879,6 +895,9 @@ pub struct HashedToken {
     /// The SHA-256 hash of its secret: 32 bytes.
     #[prost(bytes = "bytes", tag = "2")]
     pub hash: ::prost::bytes::Bytes,
+    /// The administrator with limited rights who has created it.
+    #[prost(message, optional, tag = "3")]
+    pub issuer: ::core::option::Option<CredentialIssuer>,
 }
 /// The changes are applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -326,6 +326,9 @@ pub struct CheckAccessRequest {
     /// the first of several changes.
     #[prost(bool, tag = "5")]
     pub enforce: bool,
+    /// With `enforce`: also fail unless the caller may delete the credentials of these users. At most 1,000.
+    #[prost(string, repeated, tag = "6")]
+    pub managed_principals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The decision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3371,6 +3374,9 @@ pub struct DecodedData {
     /// The format of that schema, if the schema is known.
     #[prost(enumeration = "SchemaFormat", tag = "4")]
     pub format: i32,
+    /// Whether the data or a header names a schema, by its id or its GUID.
+    #[prost(bool, tag = "5")]
+    pub names_schema: bool,
 }
 /// JSON to encode.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4669,6 +4675,19 @@ pub struct SearchResult {
     /// Why the search has stopped at `rest`.
     #[prost(message, optional, tag = "6")]
     pub error: ::core::option::Option<Error>,
+    /// With `decode`: one of the records that were left out although they might match, because they do not decode.
+    #[prost(message, optional, tag = "7")]
+    pub undecoded: ::core::option::Option<UndecodedRecord>,
+}
+/// A record that names a schema, and does not decode with it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UndecodedRecord {
+    /// Its offset.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The reason, for people.
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
 }
 /// A record that matches.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6175,6 +6194,10 @@ pub struct RestoreStoredTopicRequest {
     /// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
     #[prost(bool, tag = "7")]
     pub skip_denied_groups: bool,
+    /// Topics that the caller will restore next, with their old names and the same options. If the caller lacks a
+    /// permission for one of them, nothing changes. Only their ids count. At most 1,000.
+    #[prost(message, repeated, tag = "8")]
+    pub next_topics: ::prost::alloc::vec::Vec<StoredTopic>,
 }
 /// What was restored.
 #[derive(Clone, PartialEq, ::prost::Message)]

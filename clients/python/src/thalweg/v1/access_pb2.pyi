@@ -314,18 +314,20 @@ class ListQuotasResponse(_message.Message):
     def __init__(self, quotas: _Optional[_Iterable[_Union[Quota, _Mapping]]] = ...) -> None: ...
 
 class CheckAccessRequest(_message.Message):
-    __slots__ = ("principal", "operation", "resource_type", "resource_name", "enforce")
+    __slots__ = ("principal", "operation", "resource_type", "resource_name", "enforce", "managed_principals")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     OPERATION_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_TYPE_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_NAME_FIELD_NUMBER: _ClassVar[int]
     ENFORCE_FIELD_NUMBER: _ClassVar[int]
+    MANAGED_PRINCIPALS_FIELD_NUMBER: _ClassVar[int]
     principal: str
     operation: AccessOperation
     resource_type: ResourceType
     resource_name: str
     enforce: bool
-    def __init__(self, principal: _Optional[str] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., resource_name: _Optional[str] = ..., enforce: bool = ...) -> None: ...
+    managed_principals: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, principal: _Optional[str] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., resource_name: _Optional[str] = ..., enforce: bool = ..., managed_principals: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CheckAccessResponse(_message.Message):
     __slots__ = ("allowed", "rule", "is_super_user", "reason", "is_enforced")

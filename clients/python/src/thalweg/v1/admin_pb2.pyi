@@ -647,7 +647,7 @@ class StoredTopic(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class RestoreStoredTopicRequest(_message.Message):
-    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups")
+    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups", "next_topics")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -662,6 +662,7 @@ class RestoreStoredTopicRequest(_message.Message):
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     SKIP_DENIED_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_TOPICS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     topic_id: str
     name: str
@@ -669,7 +670,8 @@ class RestoreStoredTopicRequest(_message.Message):
     configs: _containers.ScalarMap[str, str]
     without_schemas: bool
     skip_denied_groups: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ...) -> None: ...
+    next_topics: _containers.RepeatedCompositeFieldContainer[StoredTopic]
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ..., next_topics: _Optional[_Iterable[_Union[StoredTopic, _Mapping]]] = ...) -> None: ...
 
 class RestoreStoredTopicResponse(_message.Message):
     __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count", "ambiguous_schema_ids")

@@ -380,20 +380,30 @@ class SearchResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[SearchResult, _Mapping]]] = ..., searched_bytes: _Optional[int] = ...) -> None: ...
 
 class SearchResult(_message.Message):
-    __slots__ = ("records", "rest", "end_offset", "reached_timestamp_ms", "deleted_offsets", "error")
+    __slots__ = ("records", "rest", "end_offset", "reached_timestamp_ms", "deleted_offsets", "error", "undecoded")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     REST_FIELD_NUMBER: _ClassVar[int]
     END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     REACHED_TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
     DELETED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    UNDECODED_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[FoundRecord]
     rest: SearchRange
     end_offset: int
     reached_timestamp_ms: int
     deleted_offsets: int
     error: _common_pb2.Error
-    def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., rest: _Optional[_Union[SearchRange, _Mapping]] = ..., end_offset: _Optional[int] = ..., reached_timestamp_ms: _Optional[int] = ..., deleted_offsets: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+    undecoded: UndecodedRecord
+    def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., rest: _Optional[_Union[SearchRange, _Mapping]] = ..., end_offset: _Optional[int] = ..., reached_timestamp_ms: _Optional[int] = ..., deleted_offsets: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., undecoded: _Optional[_Union[UndecodedRecord, _Mapping]] = ...) -> None: ...
+
+class UndecodedRecord(_message.Message):
+    __slots__ = ("offset", "problem")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    problem: str
+    def __init__(self, offset: _Optional[int] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class FoundRecord(_message.Message):
     __slots__ = ("record", "outcome", "decoded")

@@ -311,16 +311,18 @@ class DecodedRecord(_message.Message):
     def __init__(self, key: _Optional[_Union[DecodedData, _Mapping]] = ..., value: _Optional[_Union[DecodedData, _Mapping]] = ...) -> None: ...
 
 class DecodedData(_message.Message):
-    __slots__ = ("json", "problem", "schema_id", "format")
+    __slots__ = ("json", "problem", "schema_id", "format", "names_schema")
     JSON_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
+    NAMES_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     json: str
     problem: str
     schema_id: int
     format: SchemaFormat
-    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ...) -> None: ...
+    names_schema: bool
+    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ..., names_schema: bool = ...) -> None: ...
 
 class EncodeValuesRequest(_message.Message):
     __slots__ = ("subject", "version", "message", "json")
