@@ -9,6 +9,7 @@ import { pause } from "./load.js";
 /** About this many records are asked for first, over all partitions. Each further call takes more. */
 const FIRST_RECORDS = 100;
 const MOST_RECORDS = 10_000;
+const UNDECODED = "Records that do not decode are left out, but might match.";
 /** A reader of new records gets at most this many of a partition at once, and skips the older ones. */
 const MAX_LIVE_RECORDS = 200;
 /** The wait before a call is repeated, in milliseconds. */
@@ -224,6 +225,7 @@ export class Reader {
       part.reached = result.reachedTimestampMs ?? part.reached;
       this.total -= Number(deletedOffsets);
       if (deletedOffsets > 0n) this.notes.add("The oldest records were deleted before they were read.");
+      this.noteUndecoded(result);
       part.failures = error ? part.failures + 1 : 0;
       if (error && (!error.retriable || part.failures >= MAX_FAILURES)) {
         this.notes.add(`The rest of partition ${part.partition} cannot be read: ${error.message}`);
@@ -253,9 +255,16 @@ export class Reader {
       if (!part || result.error || result.endOffset === undefined) return [];
       part.liveOffset = most(part.liveOffset, result.endOffset);
       this.skipped += sizeOf(result.rest) + Number(result.deletedOffsets);
+      this.noteUndecoded(result);
       return rowsOf(result);
     });
     return rows.sort((one, other) => Number((other.record.timestampMs ?? 0n) - (one.record.timestampMs ?? 0n)));
+  }
+
+  /** Adds one note for all records that the filter could not check. */
+  private noteUndecoded({ undecoded, rest }: SearchResult): void {
+    if (!undecoded || [...this.notes].some((note) => note.startsWith(UNDECODED))) return;
+    this.notes.add(`${UNDECODED} One is at offset ${undecoded.offset} of partition ${rest?.partition}; ${undecoded.problem}`);
   }
 
   /** Reads these rows again, and some between them, to learn what has become of their transactions. */

@@ -65,6 +65,13 @@ impl Filter {
         self.0.is_empty()
     }
 
+    /// Whether a condition looks at the key, and whether one looks at the value.
+    pub fn parts(&self) -> [bool; 2] {
+        let key = self.0.iter().any(|condition| matches!(condition.part, Part::Any | Part::Key(_)));
+        let value = self.0.iter().any(|condition| matches!(condition.part, Part::Any | Part::Value(_)));
+        [key, value]
+    }
+
     /// Like [`matches`](Self::matches), with JSON in the place of the key and of the value where they have some. JSON
     /// that is only a string counts as its text.
     pub fn matches_decoded<'a, H: Iterator<Item = Header<'a>>>(

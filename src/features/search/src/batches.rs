@@ -23,6 +23,8 @@ pub struct Matches {
     pub(crate) stopped_at: Option<i64>,
     /// The timestamp of the last record that was searched.
     pub(crate) reached_timestamp_ms: Option<i64>,
+    /// The first record that might have matched if it had decoded.
+    pub(crate) undecoded: Option<v1::UndecodedRecord>,
 }
 
 /// The size of a record in a response, in bytes.
@@ -107,7 +109,7 @@ impl BatchSearch {
                 if !backwards || reached.is_none() {
                     reached = Some(record.timestamp.as_millis());
                 }
-                if self.is_match(&record, decoder.as_mut()) {
+                if self.is_match(&record, decoder.as_mut(), found) {
                     matches.push_back(record);
                     if matches.len() > wanted {
                         matches.pop_front();
@@ -135,14 +137,26 @@ impl BatchSearch {
         })
     }
 
-    fn is_match(&self, record: &RecordView<'_>, decoder: Option<&mut Decoder<'_, '_>>) -> bool {
+    /// Applies the filter. Notes in `found` if the record may only have failed because it does not decode.
+    fn is_match(
+        &self,
+        record: &RecordView<'_>,
+        decoder: Option<&mut Decoder<'_, '_>>,
+        found: &mut Matches,
+    ) -> bool {
         let filter = &self.options.filter;
         let decoded = match decoder {
             Some(decoder) if !filter.is_empty() => Some(decoder.decode(record)),
             _ => None,
         };
         let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
-        filter.matches_decoded((record.key, record.value), json, || record.headers.iter())
+        let is_match = filter.matches_decoded((record.key, record.value), json, || record.headers.iter());
+        if !is_match && found.undecoded.is_none() {
+            let problem = decoded.and_then(|decoded| decoded.problem_in(filter.parts()));
+            found.undecoded =
+                problem.map(|problem| v1::UndecodedRecord { offset: record.offset.get(), problem });
+        }
+        is_match
     }
 }
 

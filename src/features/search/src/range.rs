@@ -74,10 +74,11 @@ pub async fn search_all(
             searched_bytes: 0,
             records: Vec::new(),
             reached_timestamp_ms: None,
+            undecoded: None,
         };
         let outcome = search.run().await;
 
-        let RangeSearch { rest, searched_bytes, records, reached_timestamp_ms, .. } = search;
+        let RangeSearch { rest, searched_bytes, records, reached_timestamp_ms, undecoded, .. } = search;
         let found_bytes: usize = records.iter().map(batches::weight).sum();
         budget.response_bytes = budget.response_bytes.saturating_sub(found_bytes);
         budget.searched_bytes = budget.searched_bytes.saturating_sub(searched_bytes);
@@ -87,6 +88,7 @@ pub async fn search_all(
             rest: Some(v1::SearchRange { first_offset: rest.start, end_offset: Some(rest.end), ..range }),
             end_offset: Some(offsets.end),
             reached_timestamp_ms,
+            undecoded,
             deleted_offsets: offsets.start - range.first_offset,
             error: outcome.err().map(|error| error.to_proto()),
         });
@@ -136,6 +138,7 @@ struct RangeSearch<'a> {
     records: Vec<v1::FoundRecord>,
     /// The timestamp of the last record that was searched.
     reached_timestamp_ms: Option<i64>,
+    undecoded: Option<v1::UndecodedRecord>,
 }
 
 /// The result of one read: whole batches, without transaction markers.
@@ -213,6 +216,7 @@ impl RangeSearch<'_> {
         }
         self.budget.response_bytes = self.budget.response_bytes.saturating_sub(found.bytes);
         self.reached_timestamp_ms = found.reached_timestamp_ms.or(self.reached_timestamp_ms);
+        self.undecoded = self.undecoded.take().or(found.undecoded);
         self.records.extend(found.records);
         Ok(())
     }

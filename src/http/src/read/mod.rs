@@ -160,16 +160,12 @@ impl Reading {
         };
         let decoded = decoded.into_iter().map(Some).chain(std::iter::repeat(None));
         let mut records = Vec::from_iter(std::mem::take(&mut message.records).into_iter().zip(decoded));
+        let mut undecoded = Vec::new();
         if !self.filter.is_empty() {
             let filter = Arc::clone(&self.filter);
-            records = in_background(move || {
-                records.retain(|(record, decoded)| {
-                    let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
-                    filter.matches_decoded((record.key.as_deref(), record.value.as_deref()), json, || {
-                        record.stored_headers()
-                    })
-                });
-                records
+            (records, undecoded) = in_background(move || {
+                let undecoded = apply_filter(&filter, &mut records);
+                (records, undecoded)
             })
             .await?;
         }
@@ -177,7 +173,32 @@ impl Reading {
             records.truncate(self.records_left as usize);
             next_offset = records.last().map_or(0, |(last, _)| last.offset + 1);
         }
+        undecoded.retain(|record| record.offset < next_offset);
         self.records_left -= records.len() as u64;
-        Ok(Matches { partition: message.partition, skipped: message.skipped, records, next_offset })
+        Ok(Matches {
+            partition: message.partition,
+            skipped: message.skipped,
+            records,
+            undecoded,
+            next_offset,
+        })
     }
+}
+
+/// Removes the records that do not match. Returns those among them that might match if they decoded.
+fn apply_filter(
+    filter: &Filter,
+    records: &mut Vec<(v1::Record, Option<v1::DecodedRecord>)>,
+) -> Vec<v1::UndecodedRecord> {
+    let mut undecoded = Vec::new();
+    records.retain(|(record, decoded)| {
+        let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
+        let data = (record.key.as_deref(), record.value.as_deref());
+        let is_match = filter.matches_decoded(data, json, || record.stored_headers());
+        if !is_match && let Some(problem) = decoded.as_ref().and_then(|one| one.problem_in(filter.parts())) {
+            undecoded.push(v1::UndecodedRecord { offset: record.offset, problem });
+        }
+        is_match
+    });
+    undecoded
 }

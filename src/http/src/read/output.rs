@@ -47,6 +47,8 @@ pub(super) struct Matches {
     pub(super) skipped: Option<v1::SkippedRecords>,
     /// Each with its JSON, if the caller asks for that.
     pub(super) records: Vec<(v1::Record, Option<v1::DecodedRecord>)>,
+    /// The records that the filter has left out, and that might match if they decoded.
+    pub(super) undecoded: Vec<v1::UndecodedRecord>,
     /// The offset behind the records that were looked at.
     pub(super) next_offset: i64,
 }
@@ -107,6 +109,18 @@ impl Output {
             let _ = match self.format {
                 Format::Lines => writeln!(text, "{line}"),
                 Format::Events => writeln!(text, "event: skipped\ndata: {line}\n"),
+            };
+        }
+        if let Some(first) = message.undecoded.first() {
+            let line = json!({"undecoded": {
+                "partition": message.partition,
+                "count": message.undecoded.len(),
+                "first_offset": first.offset,
+                "problem": first.problem,
+            }});
+            let _ = match self.format {
+                Format::Lines => writeln!(text, "{line}"),
+                Format::Events => writeln!(text, "event: undecoded\ndata: {line}\n"),
             };
         }
         for ((record, decoded), number) in message.records.iter().zip(1..) {

@@ -170,7 +170,7 @@ impl<'a> RecordReader<'a> {
                 self.missed =
                     self.missed.max(if part == Part::Key { Missed::PerhapsSchema } else { Missed::Schema });
             }
-            Some(decoded)
+            Some(v1::DecodedData { names_schema: true, ..decoded })
         };
         let without_schema = || v1::DecodedData { problem: format!("it {NO_SCHEMA}"), ..Default::default() };
         v1::DecodedRecord {
@@ -197,7 +197,7 @@ impl<'a> RecordReader<'a> {
             Ok(json) => (json, String::new()),
             Err(fault) => (String::new(), format!("{fault} (with the schema of id {id})")),
         };
-        v1::DecodedData { json, problem, schema_id: Some(id), format: format.into() }
+        v1::DecodedData { json, problem, schema_id: Some(id), format: format.into(), ..Default::default() }
     }
 
     fn readable(&mut self, rights: &dyn Rights, name: SchemaName) -> Result<(i32, Arc<Codec>), String> {

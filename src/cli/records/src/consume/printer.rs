@@ -87,6 +87,13 @@ impl Printer {
     ) -> Result<Next, CliError> {
         let json = decoded.map(DecodedRecord::json).unwrap_or_default();
         if !self.filter.matches_decoded((record.key, record.value), json, || record.headers.iter()) {
+            if let Some(problem) = decoded.and_then(|decoded| decoded.problem_in(self.filter.parts())) {
+                let place = format!("{}/{}@{}", chunk.topic, chunk.partition, record.offset);
+                eprintln!(
+                    "warning: {place} is left out, but might match; {}",
+                    problem.replace(char::is_control, " ")
+                );
+            }
             return Ok(self.next());
         }
         self.write(&chunk.topic, chunk.partition.get(), record, decoded).map_err(CliError::output)?;
