@@ -120,6 +120,16 @@ impl SchemaBackup for RegistryAdapter {
         self.0.reserve_ids(caller, tier, owner)
     }
 
+    fn check_restore<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+        topic: &'a str,
+    ) -> CallFuture<'a, ()> {
+        self.0.check_restore(caller, tier, owner, topic)
+    }
+
     fn restore<'a>(
         &'a self,
         caller: &'a Caller,

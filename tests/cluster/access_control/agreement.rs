@@ -127,6 +127,7 @@ impl User {
             resource_type: resource_type_to_proto(resource.kind).into(),
             resource_name: resource.name.to_owned(),
             enforce: false,
+            ..Default::default()
         };
         let mut access = AccessServiceClient::new(self.channel.clone());
         access.check_access(with_token(ADMIN_TOKEN, request)).await.unwrap().into_inner().allowed

@@ -7,6 +7,7 @@ use crate::queues::json_of;
 use crate::schemas::{numbered, register};
 use serde_json::{Value, json};
 use thalweg_client::{Client, ClientConfig, Record, Token};
+use thalweg_proto::v1;
 
 /// A user's command, from a line whose arguments contain no spaces.
 fn command(secured: &Secured, user: &str, line: &str) -> Cli {
@@ -185,4 +186,84 @@ async fn deleting_the_latest_version_over_http_needs_only_delete() {
     assert_eq!(web.call("DELETE /subjects/orders/versions/latest", &[&bearer], "").await.json(), 2);
     assert_eq!(web.call("DELETE /subjects/order/versions/latest", &[&bearer], "").await.status, 404);
     assert_eq!(web.call("DELETE /subjects/wages/versions/latest", &[&bearer], "").await.status, 403);
+}
+
+/// A server on which ann manages the team shop, and bob the team pay.
+fn start_with_two_teams() -> Secured {
+    let secured = start_with_ann(&["alter cluster", "all shop-* subject:shop-*"]);
+    secured.user("bob");
+    secured.admin(&["acl", "add", "bob", "alter", "cluster"]);
+    secured.admin(&["acl", "add", "bob", "all", "pay-*"]);
+    secured
+}
+
+#[test]
+fn an_administrator_cannot_take_over_a_user_of_another_team() {
+    let secured = start_with_two_teams();
+    let run = |user, line: &str| command(&secured, user, line).run();
+    let password = format!("--password-file {}", secured.token_file("ann"));
+    run("bob", "token create pay-app").ok();
+    run("bob", "acl add pay-app read pay-wages").ok();
+    run("bob", "role grant staff pay-app").ok();
+    for line in ["acl add pay-app read shop-a", "acl add role:staff read shop-a", "role grant buyers pay-app"]
+    {
+        run("ann", line).refused(&["pay-wages"]);
+    }
+
+    let token = json_of(command(&secured, "ann", "token create pay-next"));
+    run("ann", &format!("user create pay-clerk {password}")).ok();
+    run("ann", "role grant clerks pay-clerk").ok();
+    for name in ["pay-next", "pay-clerk", "role:clerks"] {
+        run("bob", &format!("acl add {name} read pay-wages")).refused(&["from user:ann"]);
+    }
+    run("bob", &format!("token delete {}", token["id"].as_str().unwrap())).ok();
+    run("bob", &format!("user set-password pay-clerk {password}")).ok();
+    for name in ["pay-next", "pay-clerk", "role:clerks"] {
+        run("bob", &format!("acl add {name} read pay-wages")).ok();
+    }
+}
+
+#[test]
+fn no_credential_is_deleted_if_one_of_them_is_denied() {
+    let secured = start_with_two_teams();
+    let ids = ["shop-app", "pay-app"].map(|user| {
+        secured.admin(&["acl", "add", user, "read", user]);
+        secured.admin(&["user", "create", user, "--password-file", &secured.token_file("ann")]);
+        json_of(secured.by("admin", &["token", "create", user]))["id"].as_str().unwrap().to_owned()
+    });
+    let state = || ["token list", "user list"].map(|line| json_of(command(&secured, "admin", line)));
+    let before = state();
+    for line in [&format!("token delete {}", ids.join(" ")), "user delete shop-app pay-app"] {
+        command(&secured, "ann", line).run().refused(&["pay-app"]);
+        assert_eq!(state(), before, "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_reports_records_whose_schema_is_not_readable() {
+    let web = Web::free();
+    let secured = Secured::start(&[("THALWEG_HTTP_LISTEN", &web.0)]);
+    let bearer = format!("authorization: Bearer {}", secured.user("ann"));
+    secured.admin(&["acl", "add", "ann", "read", "shop"]);
+    secured.admin(&["topic", "create", "shop", "--partitions", "1"]);
+    let schema = r#"{"type": "record", "name": "A", "fields": [{"name": "a", "type": "int"}]}"#;
+    register(secured.by("admin", &[]), "bank", schema);
+    command(&secured, "admin", "produce shop").input("without a schema").run().ok();
+    command(&secured, "admin", "produce shop --subject bank").input(r#"{"a": 7}"#).run().ok();
+
+    let line = "consume shop --from-beginning --until-end --decode --filter value.a=7";
+    let warnings = command(&secured, "ann", line).run().ok().stderr;
+    assert!(warnings.contains("shop/0@1 is left out") && !warnings.contains("@0"), "{warnings}");
+    let answer = web.call("GET /topics/shop/records?decode&filter=value.a%3D7", &[&bearer], "").await.json();
+    assert_eq!(answer["undecoded"]["count"], 1, "{answer}");
+    assert_eq!(answer["undecoded"]["first_offset"], 1);
+    let search = v1::SearchRequest {
+        topic: "shop".to_owned(),
+        ranges: vec![v1::SearchRange::default()],
+        filter: "value.a=7".to_owned(),
+        decode: true,
+        ..Default::default()
+    };
+    let found: v1::SearchResponse = web.grpc("ConsumerService/Search", &[&bearer], search).await.unwrap();
+    assert_eq!(found.results[0].undecoded.as_ref().unwrap().offset, 1);
 }

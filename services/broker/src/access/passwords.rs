@@ -249,7 +249,13 @@ mod tests {
 
     fn stored(hash: PasswordHash) -> Arc<User> {
         let changed = thalweg_core::Timestamp(0);
-        Arc::new(User { principal: user("a"), password: Some(hash), scram: Vec::new(), changed })
+        Arc::new(User {
+            principal: user("a"),
+            password: Some(hash),
+            scram: Vec::new(),
+            changed,
+            issuers: Vec::new(),
+        })
     }
 
     #[tokio::test]

@@ -73,7 +73,7 @@ impl Operations {
         let changed = self.local.engine.clock.now();
         let change = |(mechanism, password): (_, Option<SaltedPassword>)| {
             let keys = password.map(|one| scram::of_salted(mechanism, one.iterations, &one.salt, &one.hash));
-            ScramChange { principal: user.clone(), mechanism, keys, changed }
+            ScramChange { principal: user.clone(), mechanism, keys, changed, issuer: None }
         };
         let changes = Vec::from_iter(passwords.into_iter().map(change));
         checked(caller, "set_scram", changes, |changes| self.users.set_scram(caller, changes)).await

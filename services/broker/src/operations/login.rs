@@ -41,6 +41,7 @@ impl Users {
             label: String::new(),
             created,
             expires: Some(created.saturating_add_millis(lifetime)),
+            issuer: None,
         };
         Ok((text, Login { token, salt }))
     }
@@ -92,10 +93,14 @@ impl Users {
         new: String,
         until: Instant,
     ) -> Result<(), ApiError> {
-        let user = self.hashed(user.clone(), new, None).await.map_err(|error| {
+        let mut user = self.hashed(user.clone(), new, None).await.map_err(|error| {
             let is_invalid = error.code == ErrorCode::InvalidRequest;
             if is_invalid { ApiError::invalid("new_password", error.message) } else { error }
         })?;
+        // Whoever knew the old password may have chosen the new one.
+        if let Some(before) = self.image().user(user.principal.as_str()) {
+            user.issuers.clone_from(&before.issuers);
+        }
         // The login makes sure that nobody else has changed the password. It ends with the old password.
         self.change_as_user(&[AccessChange::AddLogin(login), AccessChange::SetPassword(user)], until).await
     }

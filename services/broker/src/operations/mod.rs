@@ -111,6 +111,7 @@ impl Operations {
                 controller: Arc::clone(controller),
                 access,
                 passwords: Passwords::default(),
+                schemas: Arc::clone(&schemas),
             },
             logs,
             delays,

@@ -1,27 +1,31 @@
 //! Tokens, users, access rules, roles and quotas. Changes go to the controllers, and are
 //! answered when this broker has applied them.
 
-use crate::access::{Access, AccessControl, Caller, ClientAccess, Passwords, SecretHash};
+use crate::access::{AccessControl, Caller, ClientAccess, Passwords, SecretHash};
 use crate::controller::ControllerLink;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
-    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Operation, Overreach,
-    PatternType, Principal, Reader, Resource, ResourceType, RoleMember, ScramChange, Token, TokenId, User,
-    token_text,
+    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, DeniedReference, Login, Operation,
+    Overreach, PatternType, Principal, Reader, Resource, ResourceType, RoleMember, ScramChange, Token,
+    TokenId, User, token_text,
 };
+use thalweg_core::metadata::features::ISSUERS_LEVEL;
 use thalweg_partition::errors;
 use thalweg_proto::access::{
     login_to_proto, member_to_proto, operation, principal, quota_to_proto, resource_type, rule_to_proto,
     token_id, token_to_proto, user_to_proto,
 };
 use thalweg_proto::{ApiError, v1};
+use thalweg_registry::Schemas;
 use tokio::time::Instant;
 
 /// The most rules or memberships in one request.
 const MAX_IN_REQUEST: usize = 1_000;
+/// The most roles from an identity provider that a credential stores with its issuer.
+const MAX_ISSUER_ROLES: usize = 8;
 /// The longest lifetime of a token: a thousand years. It keeps the sum with the current time in its range.
 const MAX_LIFETIME_MILLIS: u64 = 1_000 * 366 * 24 * 3_600 * 1_000;
 
@@ -31,6 +35,7 @@ pub struct Users {
     pub(super) controller: Arc<ControllerLink>,
     pub(super) access: Arc<AccessControl>,
     pub(super) passwords: Passwords,
+    pub(super) schemas: Arc<Schemas>,
 }
 
 impl Users {
@@ -60,28 +65,37 @@ impl Users {
         Err(ApiError::new(ErrorCode::RequestTimedOut, message))
     }
 
-    /// The caller of a change, and when the change must give up.
-    fn begin(&self, caller: &Caller) -> (Access, Instant) {
-        (caller.access.clone(), self.local.until(caller.deadline))
-    }
-
     /// Checks that the changes concern only rights that the caller has.
-    async fn check_reach(&self, access: &Access, changes: &[AccessChange]) -> Result<(), ApiError> {
-        let Some(caller) = access.limited_caller() else { return Ok(()) };
+    async fn check_reach(&self, caller: &Caller, changes: &[AccessChange]) -> Result<(), ApiError> {
+        let access = &caller.access;
+        let Some(admin) = access.limited_caller() else { return Ok(()) };
         // Older metadata could lack a token or a right that the changes concern.
         if !self.local.wait_for_current_metadata().await {
             let message = "the controllers do not confirm this broker's access rules; try again";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
         }
         let image = self.local.engine.metadata.snapshot();
-        let checked =
-            image.authorizer().check_reach(&caller, changes, |principal| self.access.is_reserved(principal));
+        let mut references = Vec::new();
+        if image.authorizer().denies_a_subject(&admin) {
+            references = self.schemas.denied_references(caller).await?;
+        }
+        let checked = image
+            .authorizer()
+            .check_reach(&admin, changes, &references, |principal| self.access.is_reserved(principal));
         checked.map_err(|overreach| {
             access.deny(match overreach {
                 Overreach::SuperUser(user) => {
                     format!("only a super user may make changes for {user}")
                 }
                 Overreach::Quota => "only a caller with all rights may raise a limit above its own quota".to_owned(),
+                Overreach::Reference(DeniedReference { referrer, denied }) => format!(
+                    "the change concerns a reader of subject {referrer:?}, which references subject {denied:?}; \
+                     a rule denies the caller that subject"
+                ),
+                Overreach::Credential { user, issuer } => format!(
+                    "{user} has a token or a password from {issuer}, who lacks these rights; delete that \
+                     credential first, or choose another name"
+                ),
                 Overreach::Right(rule) => format!(
                     "the change, or the user or role that it affects, has a right that the caller lacks; it would need: {rule}"
                 ),
@@ -89,13 +103,35 @@ impl Users {
         })
     }
 
-    async fn change(
-        &self,
-        changes: &[AccessChange],
-        (access, until): (Access, Instant),
-    ) -> Result<(), ApiError> {
-        self.check_reach(&access, changes).await?;
-        self.apply(changes, until).await
+    async fn change(&self, changes: &[AccessChange], caller: &Caller) -> Result<(), ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.check_reach(caller, changes).await?;
+        self.apply(&self.with_issuer(changes, caller), until).await
+    }
+
+    /// Names the caller in new credentials, unless it has all rights anyway.
+    fn with_issuer(&self, changes: &[AccessChange], caller: &Caller) -> Vec<AccessChange> {
+        let mut changes = changes.to_vec();
+        let image = self.local.engine.metadata.snapshot();
+        if let Some(mut admin) = caller.access.limited_caller()
+            && image.feature_level() >= ISSUERS_LEVEL
+            && !image.authorizer().has_all_rights(&admin)
+        {
+            admin.roles.retain(|role| image.access().rules().of(role.as_str()).next().is_some());
+            admin.roles.truncate(MAX_ISSUER_ROLES);
+            changes.iter_mut().for_each(|change| change.set_issuer(&admin));
+        }
+        changes
+    }
+
+    /// Checks that the caller may delete the credentials of these users.
+    async fn check_manages(&self, caller: &Caller, users: &[String]) -> Result<(), ApiError> {
+        check_count(users.len(), "managed_principals")?;
+        // A refusal tells about the users' rules.
+        caller.access.check(Operation::Alter, Resource::CLUSTER)?;
+        let removal = |user: &String| principal(user, "managed_principals").map(AccessChange::RemoveUser);
+        let removals = users.iter().map(removal).collect::<Result<Vec<_>, _>>()?;
+        self.check_reach(caller, &removals).await
     }
 
     /// The metadata entry of a user with a new password. Without `scram`, the user has keys for SCRAM if it had some.
@@ -116,7 +152,13 @@ impl Users {
         } else {
             Vec::new()
         };
-        Ok(User { principal, password: Some(hash), scram, changed: self.local.engine.clock.now() })
+        Ok(User {
+            principal,
+            password: Some(hash),
+            scram,
+            changed: self.local.engine.clock.now(),
+            issuers: Vec::new(),
+        })
     }
 
     /// Whether a user exists with this password. Then a call to create it was repeated, because its answer
@@ -128,7 +170,7 @@ impl Users {
         self.passwords.hash(password, known.salt).await.is_ok_and(|hash| hash == known)
     }
 
-    fn image(&self) -> AccessImage {
+    pub(super) fn image(&self) -> AccessImage {
         self.local.engine.metadata.image().access().clone()
     }
 
@@ -162,7 +204,6 @@ impl Users {
         caller: &Caller,
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, ApiError> {
-        let call = self.begin(caller);
         let v1::CreateTokenRequest { principal: owner, label, lifetime_ms } = request;
         let owner = principal(&owner, "principal")?;
         if lifetime_ms.is_some_and(|lifetime| lifetime == 0 || lifetime > MAX_LIFETIME_MILLIS) {
@@ -172,10 +213,17 @@ impl Users {
         let expires = lifetime_ms.map(|lifetime| created.saturating_add_millis(lifetime.cast_signed()));
         let id = TokenId::new(rand::random());
         let text = token_text(&id, rand::random());
-        let token =
-            Token { id, principal: owner, hash: SecretHash::of(&text).bytes(), label, created, expires };
+        let token = Token {
+            id,
+            principal: owner,
+            hash: SecretHash::of(&text).bytes(),
+            label,
+            created,
+            expires,
+            issuer: None,
+        };
         let description = Some(token_to_proto(&token));
-        self.change(&[AccessChange::AddToken(token)], call).await?;
+        self.change(&[AccessChange::AddToken(token)], caller).await?;
         Ok(v1::CreateTokenResponse { token: text, description })
     }
 
@@ -201,9 +249,8 @@ impl Users {
         caller: &Caller,
         request: v1::DeleteTokenRequest,
     ) -> Result<v1::DeleteTokenResponse, ApiError> {
-        let call = self.begin(caller);
         let id = token_id(&request.id)?;
-        self.change(&[AccessChange::RemoveToken(id)], call).await?;
+        self.change(&[AccessChange::RemoveToken(id)], caller).await?;
         Ok(v1::DeleteTokenResponse {})
     }
 
@@ -212,12 +259,13 @@ impl Users {
         caller: &Caller,
         request: v1::CreateUserRequest,
     ) -> Result<v1::CreateUserResponse, ApiError> {
-        let call = self.begin(caller);
         let v1::CreateUserRequest { principal: name, password, scram } = request;
         let user = self.hashed(principal(&name, "principal")?, password.clone(), Some(scram)).await?;
-        let (name, changes, (access, until)) = (user.principal.clone(), [AccessChange::AddUser(user)], call);
+        let name = user.principal.clone();
+        let changes = self.with_issuer(&[AccessChange::AddUser(user)], caller);
+        let until = self.local.until(caller.deadline);
         // This comes first, so that a refused caller does not learn whether it has guessed the password.
-        self.check_reach(&access, &changes).await?;
+        self.check_reach(caller, &changes).await?;
         if let Err(error) = self.apply(&changes, until).await
             && !self.has_password(&name, password, scram).await
         {
@@ -246,10 +294,9 @@ impl Users {
         caller: &Caller,
         request: v1::SetPasswordRequest,
     ) -> Result<v1::SetPasswordResponse, ApiError> {
-        let call = self.begin(caller);
         let v1::SetPasswordRequest { principal: name, password, scram } = request;
         let user = self.hashed(principal(&name, "principal")?, password, scram).await?;
-        self.change(&[AccessChange::SetPassword(user)], call).await?;
+        self.change(&[AccessChange::SetPassword(user)], caller).await?;
         Ok(v1::SetPasswordResponse {})
     }
 
@@ -258,8 +305,7 @@ impl Users {
         caller: &Caller,
         changes: Vec<ScramChange>,
     ) -> Result<v1::SetPasswordResponse, ApiError> {
-        self.change(&Vec::from_iter(changes.into_iter().map(AccessChange::SetScram)), self.begin(caller))
-            .await?;
+        self.change(&Vec::from_iter(changes.into_iter().map(AccessChange::SetScram)), caller).await?;
         Ok(v1::SetPasswordResponse {})
     }
 
@@ -268,9 +314,8 @@ impl Users {
         caller: &Caller,
         request: v1::DeleteUserRequest,
     ) -> Result<v1::DeleteUserResponse, ApiError> {
-        let call = self.begin(caller);
         let user = principal(&request.principal, "principal")?;
-        self.change(&[AccessChange::RemoveUser(user)], call).await?;
+        self.change(&[AccessChange::RemoveUser(user)], caller).await?;
         Ok(v1::DeleteUserResponse {})
     }
 
@@ -279,10 +324,9 @@ impl Users {
         caller: &Caller,
         request: v1::AddAccessRulesRequest,
     ) -> Result<v1::AddAccessRulesResponse, ApiError> {
-        let call = self.begin(caller);
         let rules = rules(request.rules)?;
         let changes: Vec<_> = rules.into_iter().map(AccessChange::AddRule).collect();
-        self.change(&changes, call).await?;
+        self.change(&changes, caller).await?;
         Ok(v1::AddAccessRulesResponse {})
     }
 
@@ -291,12 +335,11 @@ impl Users {
         caller: &Caller,
         request: v1::RemoveAccessRulesRequest,
     ) -> Result<v1::RemoveAccessRulesResponse, ApiError> {
-        let call = self.begin(caller);
         let rules = rules(request.rules)?;
         let image = self.image();
         let removed = rules.iter().filter(|rule| image.rules().contains(rule)).map(rule_to_proto).collect();
         let changes: Vec<_> = rules.into_iter().map(AccessChange::RemoveRule).collect();
-        self.change(&changes, call).await?;
+        self.change(&changes, caller).await?;
         Ok(v1::RemoveAccessRulesResponse { removed })
     }
 
@@ -327,14 +370,13 @@ impl Users {
         caller: &Caller,
         request: v1::AlterRolesRequest,
     ) -> Result<v1::AlterRolesResponse, ApiError> {
-        let call = self.begin(caller);
         let v1::AlterRolesRequest { add, remove } = request;
         check_count(add.len() + remove.len(), "add")?;
         let add = add.into_iter().map(|member| RoleMember::try_from(member).map(AccessChange::AddMember));
         let remove =
             remove.into_iter().map(|member| RoleMember::try_from(member).map(AccessChange::RemoveMember));
         let changes = add.chain(remove).collect::<Result<Vec<_>, _>>()?;
-        self.change(&changes, call).await?;
+        self.change(&changes, caller).await?;
         Ok(v1::AlterRolesResponse {})
     }
 
@@ -357,9 +399,8 @@ impl Users {
         caller: &Caller,
         request: v1::SetQuotaRequest,
     ) -> Result<v1::SetQuotaResponse, ApiError> {
-        let call = self.begin(caller);
         let quota = request.quota.ok_or_else(|| ApiError::invalid("quota", "missing"))?;
-        self.change(&[AccessChange::SetQuota(quota.try_into()?)], call).await?;
+        self.change(&[AccessChange::SetQuota(quota.try_into()?)], caller).await?;
         Ok(v1::SetQuotaResponse {})
     }
 
@@ -391,6 +432,9 @@ impl Users {
                 ));
             }
             access.check(operation, resource)?;
+            if !request.managed_principals.is_empty() {
+                self.check_manages(caller, &request.managed_principals).await?;
+            }
             return Ok(v1::CheckAccessResponse { allowed: true, ..Default::default() });
         }
         let who = selected(&request.principal, "principal")?.or_else(|| access.principal().cloned());

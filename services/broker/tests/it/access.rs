@@ -66,6 +66,7 @@ fn token_until(cluster: &Cluster, user: &str, id: u64, expires: Option<Timestamp
         label: String::new(),
         created: now(),
         expires,
+        issuer: None,
     };
     change(cluster, vec![AccessChange::AddToken(token)]);
     text

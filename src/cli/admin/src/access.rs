@@ -8,6 +8,7 @@ use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{ClientError, proto};
 use thalweg_core::Timestamp;
@@ -56,6 +57,11 @@ pub async fn token(global: &Global, args: TokenArgs) -> Result<(), CliError> {
             }
         }
         TokenCommand::Delete { ids } => {
+            if ids.len() > 1 {
+                let tokens = admin.list_tokens(None).await.map_err(failed)?;
+                let owners = tokens.into_iter().filter(|token| ids.contains(&token.id));
+                permissions::require_for_users(&admin, owners.map(|token| token.principal).collect()).await?;
+            }
             for id in &ids {
                 admin.delete_token(id).await.map_err(failed)?;
                 say(global, &format!("deleted token {id}"))?;
@@ -152,6 +158,7 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
                 resource_type: resource_type_to_proto(resource.kind).into(),
                 resource_name: resource.name,
                 enforce: false,
+                ..Default::default()
             };
             let answer = admin.check_access(request).await.map_err(failed)?;
             let why = match &answer.rule {

@@ -10,6 +10,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::logins::{Login, Logins};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::stop_signal;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Client, ClientError, Token, proto};
@@ -50,6 +51,10 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
         }
         UserCommand::Delete { users } => {
             let admin = admin().await?;
+            if users.len() > 1 {
+                permissions::require_for_users(&admin, users.iter().map(ToString::to_string).collect())
+                    .await?;
+            }
             for user in &users {
                 admin.delete_user(user.as_str()).await.map_err(failed)?;
                 say(global, &format!("deleted {user}"))?;

@@ -15,6 +15,9 @@ use thalweg_core::access::{Operation, Resource, ResourceType};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
 use tonic::Code;
 
+/// The limit of `managed_principals`.
+const MAX_USERS_IN_CHECK: usize = 1_000;
+
 /// Stands for every transactional id in a check.
 pub const ALL_TRANSACTIONAL_IDS: Resource<'static> = Resource::transactional_id("*");
 
@@ -34,6 +37,19 @@ pub async fn require_for_several(
         for name in names {
             require(admin, operation, Resource { kind, name }).await?;
         }
+    }
+    Ok(())
+}
+
+/// Fails unless the caller may delete the credentials of all these users.
+pub async fn require_for_users(admin: &Admin, users: Vec<String>) -> Result<(), CliError> {
+    for users in users.chunks(MAX_USERS_IN_CHECK) {
+        let request = proto::CheckAccessRequest {
+            enforce: true,
+            managed_principals: users.to_vec(),
+            ..request(Operation::Alter, Resource::CLUSTER)
+        };
+        check(admin, request).await.map_err(|error| refused(error, None))?;
     }
     Ok(())
 }

@@ -60,6 +60,28 @@ impl AccessChange {
         }
     }
 
+    /// Stores who knows the secret, if the change creates a credential.
+    pub fn set_issuer(&mut self, issuer: &super::Reader) {
+        match self {
+            AccessChange::AddToken(token) => token.issuer = Some(issuer.clone()),
+            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => {
+                user.issuers = vec![issuer.clone()]
+            }
+            AccessChange::SetScram(change) if change.keys.is_some() => change.issuer = Some(issuer.clone()),
+            _ => {}
+        }
+    }
+
+    /// Whether the change has a credential with its issuer.
+    pub fn has_issuer(&self) -> bool {
+        match self {
+            AccessChange::AddToken(token) => token.issuer.is_some(),
+            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => !user.issuers.is_empty(),
+            AccessChange::SetScram(change) => change.issuer.is_some(),
+            _ => false,
+        }
+    }
+
     /// Whether the change needs feature level 10.
     pub fn is_for_kafka(&self) -> bool {
         match self {

@@ -35,7 +35,7 @@ pub(crate) use image::StoredAccess;
 pub use image::{AccessChange, AccessImage};
 pub use principal::{Principal, PrincipalError};
 pub use quota::{MIN_BYTE_RATE, Quota};
-pub use reach::Overreach;
+pub use reach::{DeniedReference, Overreach};
 pub use reader::{OWNED_BY_OTHER, Reader};
 pub use restore::{AccessRestore, AccessStamp, BEING_RESTORED, Restoring, SET_ASIDE_ACCESS};
 pub use rule::{AccessRule, Operation, PatternType, Resource, ResourceType, RoleMember};

@@ -5,9 +5,9 @@
 
 use super::authorizer::Rights;
 use super::{AccessChange, AccessRule, AccessRules, Authorizer, Operation, PatternType, Principal, Reader};
-use super::{Quota, Resource, ResourcePattern, ResourceType, SUBJECT_SUFFIXES};
+use super::{Quota, Resource, ResourcePattern, ResourceType, SUBJECT_SUFFIXES, Verdict};
 use crate::metadata::features::SCHEMAS_LEVEL;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// After a prefix, this stands for the names that no longer rule selects.
 const ANY_REST: char = char::MAX;
@@ -21,25 +21,45 @@ pub enum Overreach {
     Right(AccessRule),
     /// The change raises a limit above the caller's own quota, which needs all rights.
     Quota,
+    /// The change concerns a reader of a schema that references a subject which the caller is denied.
+    Reference(DeniedReference),
+    /// The change gives rights to a user whose credential is known to somebody who lacks them.
+    Credential {
+        /// The user.
+        user: Principal,
+        /// Who has issued the credential.
+        issuer: Principal,
+    },
+}
+
+/// A subject that a caller is denied, and that others can read through a reference.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeniedReference {
+    /// The subject whose schema has the reference, directly or through other schemas.
+    pub referrer: String,
+    /// The denied subject.
+    pub denied: String,
 }
 
 impl Authorizer<'_> {
     /// Checks that changes concern only rights that the caller has. That holds for rules that are added or
     /// removed, for the rules of roles, and for all rights of a principal whose credentials or quota change, or that
-    /// loses a right. What takes something from everyone needs all rights.
+    /// gains or loses a right. What takes something from everyone needs all rights.
     ///
     /// Denials count like rights: whoever removes one gives the right back.
     pub fn check_reach(
         &self,
         caller: &Reader,
         changes: &[AccessChange],
+        references: &[DeniedReference],
         is_super_user: impl Fn(&Principal) -> bool,
     ) -> Result<(), Overreach> {
         if caller.is_super_user {
             return Ok(());
         }
         // The rules that are handed out or taken back, and the principals that can lose something or be spoken for.
-        let (mut named, mut users) = (BTreeSet::new(), BTreeSet::new());
+        let mut named = BTreeSet::new();
+        let mut users = BTreeSet::new();
         let mut roles = BTreeSet::new();
         let mut concerns_everyone = false;
         for change in changes {
@@ -65,9 +85,7 @@ impl Authorizer<'_> {
                     concerns_everyone |=
                         !quota.principal.is_caller() || quota.principal.as_str().starts_with("oidc:");
                     users.insert(&quota.principal);
-                    if self.exceeds_own_quota(caller, quota)
-                        && self.check_gives(caller, self.all_rights(caller)).is_err()
-                    {
+                    if self.exceeds_own_quota(caller, quota) && !self.has_all_rights(caller) {
                         return Err(Overreach::Quota);
                     }
                 }
@@ -85,14 +103,70 @@ impl Authorizer<'_> {
         if concerns_everyone {
             named.extend(self.all_rights(caller));
         }
-        self.check_gives(caller, named)?;
+        self.check_gives(caller, &named, references)?;
         for user in users {
             if is_super_user(user) {
                 return Err(Overreach::SuperUser(user.clone()));
             }
-            self.check_covers(caller, &self.rights_of(&user.clone().into()))?;
+            self.check_covers(caller, &self.rights_of(&user.clone().into()), references)?;
+        }
+        if self.has_all_rights(caller) {
+            return Ok(());
+        }
+        // With a right of this caller, another team's user would be beyond the reach of its own administrators.
+        let mut recipients = self.recipients(changes);
+        recipients.retain(|user| *user != caller.principal && !is_super_user(user));
+        for user in &recipients {
+            self.check_covers(caller, &self.rights_of(&user.clone().into()), references)?;
+        }
+        for (issuer, user) in self.issuers_of(&recipients) {
+            let is_trusted = issuer.principal == caller.principal || is_super_user(&issuer.principal);
+            if !is_trusted && self.check_gives(issuer, &named, &[]).is_err() {
+                return Err(Overreach::Credential { user: user.clone(), issuer: issuer.principal.clone() });
+            }
         }
         Ok(())
+    }
+
+    /// Whether the rules allow the caller everything that wildcards can allow.
+    pub fn has_all_rights(&self, caller: &Reader) -> bool {
+        self.check_gives(caller, &self.all_rights(caller), &[]).is_ok()
+    }
+
+    /// Whether a rule denies the caller something on a subject. Only then can it have a [`DeniedReference`].
+    pub fn denies_a_subject(&self, caller: &Reader) -> bool {
+        self.rights_of(caller)
+            .all_rules()
+            .any(|rule| rule.deny && rule.resource_type == ResourceType::Subject)
+    }
+
+    /// The callers that can gain a right by the changes, directly or through a role.
+    fn recipients(&self, changes: &[AccessChange]) -> BTreeSet<Principal> {
+        let named = BTreeSet::from_iter(changes.iter().filter_map(|change| match change {
+            AccessChange::AddRule(rule) if !rule.deny => Some(&rule.principal),
+            AccessChange::RemoveRule(rule) if rule.deny => Some(&rule.principal),
+            AccessChange::AddMember(member) => Some(&member.principal),
+            _ => None,
+        }));
+        let mut recipients =
+            BTreeSet::from_iter(named.iter().copied().filter(|one| one.is_caller()).cloned());
+        if named.iter().any(|principal| principal.role_name().is_some()) {
+            let members = self.access.members().filter(|member| named.contains(&member.role));
+            recipients.extend(members.map(|member| member.principal));
+        }
+        recipients
+    }
+
+    /// The issuers of the users' credentials, each with one of these users.
+    fn issuers_of(&self, users: &BTreeSet<Principal>) -> BTreeMap<&Reader, &Principal> {
+        let mut issuers = BTreeMap::new();
+        for token in self.access.tokens().filter(|token| users.contains(&token.principal)) {
+            issuers.extend(token.issuer.iter().map(|issuer| (issuer, &token.principal)));
+        }
+        for user in users.iter().filter_map(|user| self.access.user(user.as_str())) {
+            issuers.extend(user.issuers.iter().map(|issuer| (issuer, &user.principal)));
+        }
+        issuers
     }
 
     /// Whether a new quota raises a limit above the caller's own.
@@ -119,17 +193,27 @@ impl Authorizer<'_> {
     }
 
     /// Checks that the caller has all rights that these rules allow or deny.
-    fn check_gives(&self, caller: &Reader, rules: BTreeSet<AccessRule>) -> Result<(), Overreach> {
+    fn check_gives(
+        &self,
+        caller: &Reader,
+        rules: &BTreeSet<AccessRule>,
+        references: &[DeniedReference],
+    ) -> Result<(), Overreach> {
         let mut given = AccessRules::default();
         for rule in rules {
-            given.insert(&AccessRule { principal: caller.principal.clone(), deny: false, ..rule });
+            given.insert(&AccessRule { principal: caller.principal.clone(), deny: false, ..rule.clone() });
         }
         let principals = vec![caller.principal.as_str()];
-        self.check_covers(caller, &Rights { rules: &given, principals, metadata: self.metadata })
+        self.check_covers(caller, &Rights { rules: &given, principals, metadata: self.metadata }, references)
     }
 
     /// Checks that the caller has all rights of `other`.
-    fn check_covers(&self, caller: &Reader, other: &Rights<'_>) -> Result<(), Overreach> {
+    fn check_covers(
+        &self,
+        caller: &Reader,
+        other: &Rights<'_>,
+        references: &[DeniedReference],
+    ) -> Result<(), Overreach> {
         let own = self.rights_of(caller);
         let allowing = other.all_rules().filter(|rule| !rule.deny);
         let denying = own.all_rules().filter(|rule| rule.deny);
@@ -156,6 +240,14 @@ impl Authorizer<'_> {
                 &ResourcePattern { kind: ResourceType::Subject, pattern, name: name.to_owned() },
                 &subject,
             )?;
+        }
+        for reference in references {
+            let verdict = |subject| other.decide(Operation::Read, Resource::subject(subject)).verdict();
+            if verdict(&reference.referrer) == Verdict::Allowed
+                && verdict(&reference.denied) != Verdict::Denied
+            {
+                return Err(Overreach::Reference(reference.clone()));
+            }
         }
         Ok(())
     }

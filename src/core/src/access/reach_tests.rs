@@ -14,6 +14,7 @@ fn token(user: &str) -> Token {
         label: String::new(),
         created: Timestamp(0),
         expires: None,
+        issuer: None,
     }
 }
 
@@ -24,11 +25,13 @@ fn member(role: &str, principal: &str) -> RoleMember {
 /// Why `user:a` may not make the change; empty if it may.
 fn refusal(image: &AccessImage, change: AccessChange) -> String {
     let caller = Principal::user("a").unwrap().into();
-    match image.authorizer().check_reach(&caller, &[change], |user| user.as_str() == "user:admin") {
+    match image.authorizer().check_reach(&caller, &[change], &[], |user| user.as_str() == "user:admin") {
         Ok(()) => String::new(),
         Err(Overreach::SuperUser(user)) => user.to_string(),
         Err(Overreach::Right(right)) => right.to_string(),
         Err(Overreach::Quota) => "quota".to_owned(),
+        Err(Overreach::Reference(reference)) => reference.denied,
+        Err(Overreach::Credential { issuer, .. }) => issuer.to_string(),
     }
 }
 

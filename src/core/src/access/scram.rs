@@ -111,4 +111,7 @@ pub struct ScramChange {
     pub keys: Option<ScramKeys>,
     /// When the change was made.
     pub changed: Timestamp,
+    /// Who makes the change, if that is an administrator with limited rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<super::Reader>,
 }

@@ -168,6 +168,7 @@ fn a_token_has_one_owner_and_can_be_removed() {
         label: String::new(),
         created: Timestamp(5),
         expires: Some(Timestamp(10)),
+        issuer: None,
     };
     let add =
         |image: &mut AccessImage, token| image.apply(MetadataVersion(2), &[AccessChange::AddToken(token)]);
@@ -184,7 +185,13 @@ fn a_token_has_one_owner_and_can_be_removed() {
 
 fn user(name: &str, salt: u8) -> User {
     let password = Some(PasswordHash { salt: [salt; 16], hash: [1; 32] });
-    User { principal: Principal::user(name).unwrap(), password, changed: Timestamp(5), scram: Vec::new() }
+    User {
+        principal: Principal::user(name).unwrap(),
+        password,
+        changed: Timestamp(5),
+        scram: Vec::new(),
+        issuers: Vec::new(),
+    }
 }
 
 /// A login of a user whose password has this salt. The token is valid for 100 ms.
@@ -196,6 +203,7 @@ fn login(name: &str, salt: u8, id: u64, created: i64) -> AccessChange {
         label: String::new(),
         created: Timestamp(created),
         expires: Some(Timestamp(created + 100)),
+        issuer: None,
     };
     AccessChange::AddLogin(Login { token, salt: [salt; 16] })
 }

@@ -79,6 +79,9 @@ pub struct Token {
     pub created: Timestamp,
     /// When it expires; `None`: never.
     pub expires: Option<Timestamp>,
+    /// Who has created it, if that was an administrator with limited rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<super::Reader>,
 }
 
 impl Token {

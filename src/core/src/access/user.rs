@@ -34,6 +34,9 @@ pub struct User {
     pub scram: Vec<ScramKeys>,
     /// When the password was set.
     pub changed: Timestamp,
+    /// The administrators with limited rights who have set the password or the keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<super::Reader>,
 }
 
 impl User {
@@ -61,8 +64,18 @@ impl User {
             before.iter().flat_map(|user| &user.scram).filter(|keys| keys.mechanism != change.mechanism);
         let mut scram = Vec::from_iter(others.chain(&change.keys).cloned());
         scram.sort_by_key(|keys| keys.mechanism);
-        let user =
-            User { principal: change.principal.clone(), password: None, scram, changed: change.changed };
+        let mut issuers = Vec::from_iter(change.issuer.clone());
+        if scram.iter().any(|keys| keys.mechanism != change.mechanism) {
+            let earlier = before.iter().flat_map(|user| &user.issuers);
+            issuers.extend(earlier.filter(|issuer| Some(*issuer) != change.issuer.as_ref()).cloned());
+        }
+        let user = User {
+            principal: change.principal.clone(),
+            password: None,
+            scram,
+            changed: change.changed,
+            issuers,
+        };
         Some(user).filter(|user| !user.scram.is_empty())
     }
 }

@@ -76,6 +76,9 @@ pub const VALIDATION_LEVEL: u16 = 17;
 /// The first feature level with delayed records and conditional writes.
 pub const DELAYS_LEVEL: u16 = 18;
 
+/// The first feature level at which a credential stores who has issued it.
+pub const ISSUERS_LEVEL: u16 = 19;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -97,6 +100,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "the schema registry, and access rules for its subjects",
     "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
     "records can be delayed, and a write can expect an offset",
+    "a credential stores who has issued it",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -185,6 +189,11 @@ impl Command {
             Command::UnregisterCoordinator(_) | Command::RenewShardLease(_) => 2,
             Command::BeginLeadership(_) | Command::Recovery(_) => 3,
             Command::HandOverPartitions(_) => HAND_OVER_LEVEL,
+            Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
+                if changes.iter().any(AccessChange::has_issuer) =>
+            {
+                ISSUERS_LEVEL
+            }
             Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
                 if changes.iter().any(AccessChange::is_for_subjects) =>
             {

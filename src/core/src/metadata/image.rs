@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The newest feature level that this program supports. A feature level guards new commands and changes to
 /// the effect of existing commands: a cluster at an older level keeps the older behaviour until all services
 /// support the new one. See [`super::features`].
-pub const FEATURE_LEVEL: u16 = 18;
+pub const FEATURE_LEVEL: u16 = 19;
 
 /// The address of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]

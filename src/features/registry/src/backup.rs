@@ -118,6 +118,24 @@ impl Schemas {
         })
     }
 
+    /// Fails if [`restore`](Self::restore) would be refused. Changes nothing.
+    pub fn check_restore<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+        topic: &'a str,
+    ) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(copy) = self.load(tier, owner).await? else { return Ok(()) };
+            let required = SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"));
+            let base = self.replica.current(caller).await?;
+            let access = caller.access.clone();
+            let plan = move || base.registry.restore(&copy, &required, &SubjectRights(&access)).map(drop);
+            on_worker(&self.workers, plan).await?
+        })
+    }
+
     /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
     pub fn reserve_ids<'a>(
         &'a self,

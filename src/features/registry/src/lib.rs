@@ -22,6 +22,7 @@ use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
 use thalweg_coordination::Coordinators;
 use thalweg_core::ErrorCode;
+use thalweg_core::access::DeniedReference;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 use thalweg_schema::{Change, Codecs, Registry, Rights, check_size};
@@ -79,6 +80,18 @@ impl Schemas {
     /// Whether the cluster has a registry.
     pub fn exists(&self) -> bool {
         self.replica.topic_id().is_some()
+    }
+
+    /// The subjects that the caller is denied, and could let others read through a reference.
+    pub fn denied_references<'a>(&'a self, caller: &'a Caller) -> CallFuture<'a, Vec<DeniedReference>> {
+        Box::pin(async move {
+            if !self.exists() {
+                return Ok(Vec::new());
+            }
+            let state = self.replica.current(caller).await?;
+            let access = caller.access.clone();
+            on_worker(&self.workers, move || state.registry.denied_references(&SubjectRights(&access))).await
+        })
     }
 
     /// Serves RegisterSchema.

@@ -43,6 +43,15 @@ pub trait SchemaBackup: Send + Sync {
         owner: &'a str,
     ) -> CallFuture<'a, ()>;
 
+    /// Fails if [`restore`](Self::restore) would be refused. Changes nothing.
+    fn check_restore<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+        topic: &'a str,
+    ) -> CallFuture<'a, ()>;
+
     /// Adds the schemas that the cluster with the id `owner` has saved to the registry. Leaves out the
     /// subjects that the caller may not change. If one of them belongs to `topic`, it fails and adds nothing.
     fn restore<'a>(

@@ -22,6 +22,8 @@ use thalweg_tier::{Folder, Listing, Manifest, TierError, histories};
 const RETENTION: &str = "retention.ms";
 /// The most missing segments that a response names for one partition.
 const MAX_MISSING: usize = 100;
+/// The limit of `next_topics`.
+const MAX_NEXT_TOPICS: usize = 1_000;
 
 impl Tiering {
     /// Serves RestoreStoredTopic.
@@ -67,6 +69,7 @@ async fn restore(
     }
     let skipped_group_count = count(saved_groups - saved.groups.len()).unsigned_abs();
     check_rights(caller, &saved, &name)?;
+    check_next_topics(tiering, caller, &request).await?;
     let image = local.engine.metadata.snapshot();
     if owner == tier.owner()
         && (image.topic_by_id(source).is_some() || image.topics_to_purge().contains(&source))
@@ -165,6 +168,31 @@ fn check_rights(caller: &Caller, saved: &SavedTopic, target: &TopicName) -> Resu
         let checked =
             caller.access.check_unnamed(Operation::Read, Resource::group(group), "a group of the topic");
         checked.map_err(|error| error.with_field("skip_denied_groups"))?;
+    }
+    Ok(())
+}
+
+/// Checks the rights for the topics that the caller will restore after this one.
+async fn check_next_topics(
+    tiering: &Tiering,
+    caller: &Caller,
+    request: &v1::RestoreStoredTopicRequest,
+) -> Result<(), ApiError> {
+    if request.next_topics.len() > MAX_NEXT_TOPICS {
+        return Err(ApiError::invalid("next_topics", format!("at most {MAX_NEXT_TOPICS}")));
+    }
+    let tier = tiering.tier()?;
+    for v1::StoredTopic { cluster_id, topic_id, .. } in &request.next_topics {
+        let id = topic_id.parse().map_err(|_| ApiError::invalid("next_topics", "a topic's id is invalid"))?;
+        let (mut saved, _) = SavedTopic::load(tier.objects(), cluster_id, id).await.map_err(api_error)?;
+        if request.skip_denied_groups {
+            saved.groups.clear();
+        }
+        check_rights(caller, &saved, &saved.name)?;
+        if !request.without_schemas {
+            let checked = tiering.schemas.check_restore(caller, tier, cluster_id, saved.name.as_str()).await;
+            checked.map_err(|error| error.with_field("without_schemas"))?;
+        }
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 //! versions that it references. The caller's [`Rights`] then decide.
 
 use super::{Registry, VersionKey};
-use std::collections::HashSet;
-use thalweg_core::access::{Operation, Verdict};
+use std::collections::{BTreeSet, HashSet};
+use thalweg_core::access::{DeniedReference, Operation, Verdict};
 use thalweg_proto::{ApiError, v1};
 
 /// The rights of a caller.
@@ -39,6 +39,29 @@ impl Rights for AllRights {
 }
 
 impl Registry {
+    /// The subjects that a rule denies the caller, each with the readable subjects whose schemas lead to it.
+    pub fn denied_references(&self, rights: &dyn Rights) -> Vec<DeniedReference> {
+        let referenced = BTreeSet::from_iter(self.referrers.iter().map(|((subject, _), _)| &**subject));
+        let mut found = Vec::new();
+        for denied in referenced.into_iter().filter(|subject| rights.read_verdict(subject) == Verdict::Denied)
+        {
+            let mut waiting = Vec::from_iter(self.versions_of(denied, true).map(|(key, _)| key));
+            let mut seen = HashSet::new();
+            let mut readable = BTreeSet::new();
+            while let Some(key) = waiting.pop() {
+                if rights.read_verdict(&key.0) == Verdict::Allowed {
+                    readable.insert(&*key.0);
+                }
+                let referrers = self.referrers_of(key).filter(|id| seen.insert(*id));
+                waiting.extend(referrers.flat_map(|id| self.versions_with(id)));
+            }
+            for referrer in readable {
+                found.push(DeniedReference { referrer: referrer.to_owned(), denied: denied.to_owned() });
+            }
+        }
+        found
+    }
+
     /// A readable subject that has one of these versions, or a schema that references one. No reference leads to or
     /// through a subject that a rule denies.
     fn readable_subject<'a>(

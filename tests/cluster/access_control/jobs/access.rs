@@ -69,7 +69,7 @@ pub const JOBS: &[Job] = &[
     ("restrict everyone", |job| {
         job.changes("quota set oidc:USER --calls 100", &[shows("quota list", "USER")]);
         job.prepare(&["acl add * read TOPIC"]);
-        job.changes("acl remove * read TOPIC", &[lacks("acl list --principal *", "TOPIC")]);
+        job.changes("acl remove * read TOPIC", &[lacks("acl list TOPIC --principal *", "TOPIC")]);
     }),
     ("raise a limit above your own quota", |job| {
         job.prepare(&["quota set USER --calls 100"]);

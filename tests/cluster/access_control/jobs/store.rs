@@ -52,6 +52,18 @@ fn is_saved(job: &Scope, topic: &str, groups: u32) -> bool {
     found.is_some_and(|one| one["bytes"] != 0 && one["groups"] == groups)
 }
 
+/// The first topic is not restored if the caller lacks a permission for the second one's group or subject.
+fn check_restore_of_several(new: &Secured, names: &Scope) {
+    new.user("ann");
+    new.admin(&["acl", "add", "ann", "alter", "cluster"]);
+    new.admin(&["acl", "add", "ann", "all", "*"]);
+    for (flag, lacking) in [("--without-schemas", "group"), ("--skip-denied-groups", "subject")] {
+        let line = names.expand(&format!("cluster store restore SOURCE TOPIC {flag}"));
+        new.by("ann", &[]).args(line.split(' ')).run().refused(&[lacking]);
+        assert!(!new.by("ann", &["topic", "list"]).run().ok().text().contains(&names.expand("SOURCE")));
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn jobs_with_the_store_need_exactly_their_permissions() {
@@ -68,6 +80,7 @@ fn jobs_with_the_store_need_exactly_their_permissions() {
         });
     }
     let new = Secured::start(&settings);
+    check_restore_of_several(&new, &scopes[0]);
     run(&new.dev.addr().to_string(), &[RESTORES]);
     lose_controller(&mut old.dev, None);
     run(&old_endpoint, &[CLAIMS]);

@@ -195,6 +195,7 @@ fn token_of(user: &str, id: u64, changes: &mut Vec<AccessChange>) -> String {
         label: String::new(),
         created: now(),
         expires: None,
+        issuer: None,
     }));
     text
 }

@@ -10,7 +10,6 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
 
 /// Lists or restores the topics of the object store, or claims the cluster's folder there.
 pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) -> Result<(), CliError> {
@@ -57,9 +56,8 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
             }
             let chosen =
                 topics.iter().map(|name| choose(&stored, name, visible)).collect::<Result<Vec<_>, _>>()?;
-            if chosen.len() > 1 {
-                require_topics(admin, &chosen).await?;
-            }
+            // The first call checks the permissions for all topics.
+            let mut next_topics = Vec::from_iter(chosen.iter().skip(1).copied().cloned());
             let (mut restored, mut failure) = (Vec::new(), None);
             for proto::StoredTopic { cluster_id, topic_id, .. } in chosen.into_iter().cloned() {
                 let name = new_name.clone().unwrap_or_default();
@@ -72,6 +70,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                         configs: configs.iter().cloned().collect(),
                         without_schemas,
                         skip_denied_groups,
+                        next_topics: std::mem::take(&mut next_topics),
                     })
                     .await
                 {
@@ -107,17 +106,6 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                 .map_or(Ok(()), Err)
         }
     }
-}
-
-/// Checks the permissions on all topics before the first restore. Only the broker knows a topic's groups and subjects:
-/// it checks them before it restores that topic.
-async fn require_topics(admin: &Admin, topics: &[&proto::StoredTopic]) -> Result<(), CliError> {
-    for topic in topics {
-        for operation in [Operation::Read, Operation::Create, Operation::Write] {
-            permissions::require(admin, operation, Resource::topic(&topic.name)).await?;
-        }
-    }
-    Ok(())
 }
 
 fn restore_error(error: ClientError) -> CliError {

@@ -12,6 +12,7 @@ fn token(id: u64) -> Token {
         label: String::new(),
         created: Timestamp(1),
         expires: None,
+        issuer: None,
     }
 }
 

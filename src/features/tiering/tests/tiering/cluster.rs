@@ -192,6 +192,16 @@ impl SchemaBackup for Coordinator {
         self.respond(())
     }
 
+    fn check_restore<'a>(
+        &'a self,
+        _: &'a Caller,
+        _: &'a BrokerTier,
+        _: &'a str,
+        _: &'a str,
+    ) -> CallFuture<'a, ()> {
+        self.respond(())
+    }
+
     fn restore<'a>(
         &'a self,
         _: &'a Caller,
