@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::config::Overrides;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::{RecoveredPartition, RestoreTopic};
-use thalweg_core::metadata::recovery::{Choice, ElectionConditions, choose};
+use thalweg_core::metadata::recovery::{Choice, ElectionConditions, choose, has_enough_logs};
 use thalweg_core::metadata::shards::{
     DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
 };
@@ -56,6 +56,7 @@ pub fn choose_leaders(
                         partition: index,
                         leader,
                         leader_epoch,
+                        may_lack_records: !has_enough_logs(partition, &reported, circumstances.min_insync),
                     });
                 }
                 Choice::WaitFor(brokers) => waiting.extend(reporter.map(|reporter| (at, reporter, brokers))),

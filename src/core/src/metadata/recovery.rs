@@ -61,6 +61,17 @@ pub struct ElectionConditions<'a> {
     pub unclean: bool,
 }
 
+/// Whether so many replicas have reported an intact log that one of them has all committed records.
+pub fn has_enough_logs(
+    partition: &PartitionImage,
+    told: &BTreeMap<BrokerId, ReplicaState>,
+    min_insync: usize,
+) -> bool {
+    let is_complete = |id: &BrokerId| matches!(told.get(id), Some(ReplicaState::Log { damaged: false, .. }));
+    let complete = partition.settled_replicas().filter(is_complete).count();
+    complete + min_insync > partition.settled_replicas().count()
+}
+
 /// Chooses the leader of a partition from the reports of its replicas.
 pub fn choose(
     partition: &PartitionImage,
@@ -70,9 +81,7 @@ pub fn choose(
     let ElectionConditions { min_insync, active, is_new, unclean } = circumstances;
     let silent: Vec<BrokerId> =
         partition.replicas.iter().copied().filter(|id| !told.contains_key(id)).collect();
-    let is_complete = |id: &BrokerId| matches!(told.get(id), Some(ReplicaState::Log { damaged: false, .. }));
-    let complete = partition.settled_replicas().filter(is_complete).count();
-    let enough = complete + min_insync > partition.settled_replicas().count();
+    let enough = has_enough_logs(partition, told, min_insync);
     let known_epochs = told.values().map(|state| match state {
         ReplicaState::Nothing => LeaderEpoch(0),
         ReplicaState::Log { last_epoch, newest_epoch, .. } => *last_epoch.max(newest_epoch),

@@ -14,7 +14,9 @@ use super::features::TRANSACTIONS_LEVEL;
 use super::image::{Endpoint, MetadataImage};
 use super::internal_topics::INTERNAL_TOPICS;
 use crate::group::OFFSETS_TOPIC;
-use crate::{CoordinatorEpoch, CoordinatorId, LeaseEpoch, ProducerEpoch, ProducerId, TopicPartition};
+use crate::{
+    CoordinatorEpoch, CoordinatorId, LeaseEpoch, MetadataVersion, ProducerEpoch, ProducerId, TopicPartition,
+};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -85,6 +87,10 @@ pub struct ShardLease {
     pub producer_id: ProducerId,
     /// See [`producer_id`](ShardLease::producer_id).
     pub producer_epoch: ProducerEpoch,
+    /// The last version at which the shard's log may have lost committed records, or 0. Only set for
+    /// `__consumer_offsets` and `__schemas`.
+    #[serde(default, skip_serializing_if = "super::codec::is_zero")]
+    pub lost_at: MetadataVersion,
 }
 
 impl ShardLease {
@@ -94,6 +100,7 @@ impl ShardLease {
         epoch: LeaseEpoch(0),
         producer_id: ProducerId::NONE,
         producer_epoch: ProducerEpoch::NONE,
+        lost_at: MetadataVersion(0),
     };
 
     /// The lease after the shard is given to a coordinator. This may be the same coordinator again, with a
@@ -114,6 +121,7 @@ impl ShardLease {
             epoch: next(self.epoch),
             producer_id,
             producer_epoch: ProducerEpoch(producer_epoch),
+            lost_at: self.lost_at,
         }
     }
 
@@ -128,6 +136,14 @@ impl ShardLease {
             Some(_) => ShardLease { coordinator: None, epoch: next(self.epoch), ..self },
             None => self,
         }
+    }
+}
+
+impl MetadataImage {
+    /// The last version at which the schema registry may have lost records, or 0.
+    pub fn registry_lost_at(&self) -> MetadataVersion {
+        let lease = shards_of(self, SCHEMAS_TOPIC).find_map(|shard| self.lease(&shard));
+        lease.map_or(MetadataVersion(0), |lease| lease.lost_at)
     }
 }
 

@@ -52,6 +52,7 @@ impl FakeController {
             partition: PartitionId(held.partition),
             leader: BrokerId(request.broker_id),
             leader_epoch: LeaderEpoch(held.newest_epoch + 1_000),
+            may_lack_records: false,
         };
         let partitions: Vec<_> = request.replicas.iter().filter(|held| held.has_log).map(elect).collect();
         if !partitions.is_empty() {
