@@ -13,7 +13,7 @@ use std::time::Duration;
 use thalweg_core::group::decode_lease_marker;
 use thalweg_core::group::records::RecordError;
 use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
-use thalweg_core::{LeaseEpoch, PartitionId};
+use thalweg_core::{LeaseEpoch, MetadataVersion, PartitionId};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
 use tonic_prost::prost::Message;
@@ -27,6 +27,8 @@ const MAX_DELETED: usize = 100_000;
 #[derive(Debug, Default)]
 pub struct SchemaLog {
     position: SchemaLogPosition,
+    /// When the log may last have lost records. A loss renews the lease, so this value is never outdated.
+    lost_at: MetadataVersion,
     records: BTreeMap<u64, SchemaRecord>,
     sequences: HashMap<Bytes, u64>,
     deleted: usize,
@@ -67,7 +69,9 @@ impl SchemaLog {
     /// The next records for a broker with this state.
     fn page(&self, from: SchemaLogPosition) -> SchemaLogReply {
         let after = if from.generation == self.position.generation { from.sequence } else { 0 };
-        let (mut page, mut bytes, mut last) = (SchemaLogReply::default(), 0, after);
+        let mut page = SchemaLogReply { lost_at: self.lost_at.get(), ..Default::default() };
+        let mut bytes = 0;
+        let mut last = after;
         for (sequence, record) in self.records.range(after.saturating_add(1)..) {
             if bytes >= PAGE_BYTES {
                 page.has_more = true;
@@ -181,9 +185,10 @@ impl ShardMachine for SchemaLog {
 }
 
 impl HostedShard for SchemaLog {
-    fn new(_: PartitionId, _: LeaseEpoch, _: &Node) -> SchemaLog {
+    fn new(_: PartitionId, _: LeaseEpoch, node: &Node) -> SchemaLog {
+        let lost_at = node.metadata.image().registry_lost_at();
         // The epochs of leases begin again if the metadata is lost.
-        SchemaLog::new(rand::random())
+        SchemaLog { lost_at, ..SchemaLog::new(rand::random()) }
     }
 
     fn mailboxes(node: &Node) -> &Mailboxes<SchemaLogCall> {

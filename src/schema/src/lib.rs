@@ -20,7 +20,10 @@ mod tests;
 pub use data::{Codecs, Encoder, MAX_JSON_BYTES, Missed, Part, RecordReader, Refusal, STACK_BYTES};
 pub use imports::{defined_types, imports};
 pub use parsed::{Parsed, Referenced};
-pub use registry::{AllRights, Change, Registry, RestoreWarnings, Rights, check_size, check_subject};
+pub use registry::{
+    AllRights, Change, Draft, Registry, RestoreWarnings, Rights, adds_schema, check_size, check_subject,
+    is_history,
+};
 
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;

@@ -15,6 +15,8 @@ pub struct SavedCopy {
     pub key: Path,
     /// The id of the registry's topic. A cluster has a second one only if it has lost the first.
     pub registry: TopicId,
+    /// When it was written. It is later than all copies that its writer has seen.
+    pub written: Timestamp,
     checksum: u32,
 }
 
@@ -35,8 +37,11 @@ impl SavedCopy {
     }
 
     fn named(key: Path) -> Option<SavedCopy> {
-        let [_, registry, checksum] = Vec::from_iter(key.filename()?.split('-'))[..] else { return None };
+        let [written, registry, checksum] = Vec::from_iter(key.filename()?.split('-'))[..] else {
+            return None;
+        };
         Some(SavedCopy {
+            written: Timestamp(written.parse().ok()?),
             registry: registry.parse().ok()?,
             checksum: u32::from_str_radix(checksum, 16).ok()?,
             key,
@@ -48,15 +53,18 @@ impl SavedCopy {
         self.checksum == crc32c::crc32c(content)
     }
 
-    /// Writes a copy under a new key.
+    /// Writes a copy under a new key, and returns the key.
     pub async fn store(
         store: &dyn ObjectStore,
         owner: &str,
-        (now, registry): (Timestamp, TopicId),
+        registry: TopicId,
+        written: Timestamp,
         content: Vec<u8>,
-    ) -> Result<(), TierError> {
-        let name = format!("{:020}-{registry}-{:08x}", now.as_millis().max(0), crc32c::crc32c(&content));
-        put_checked(store, &folder(owner).join(name), content).await
+    ) -> Result<Path, TierError> {
+        let name = format!("{:020}-{registry}-{:08x}", written.as_millis().max(0), crc32c::crc32c(&content));
+        let key = folder(owner).join(name);
+        put_checked(store, &key, content).await?;
+        Ok(key)
     }
 
     /// Reads the content.

@@ -151,7 +151,7 @@ fn an_administrator_begins_the_first_registry_of_a_cluster_that_has_lost_its_con
     fs::remove_dir_all(dev.data_dir().join("controller")).unwrap();
     dev.restart();
     dev.cli(&["schema", "configure", "--begin-empty"]).run().ok();
-    assert_eq!(register(dev.cli(&[]), "s", &numbered(1)), 1);
+    assert!(register(dev.cli(&[]), "s", &numbered(1)) > 100_000, "an earlier registry may have used low ids");
 }
 
 #[test]

@@ -158,7 +158,7 @@ pub struct ConfigureArgs {
     /// Allow the mode import although there are versions
     #[arg(long, env = "THALWEG_SCHEMA_FORCE", value_parser = FalseyValueParser::new())]
     pub force: bool,
-    /// After the controllers were lost or restored: say that no broker has an earlier registry, so that a new one may begin
+    /// After a loss of the controllers or of the registry: stop waiting for an earlier registry, or for a saved copy that cannot be read
     #[arg(long, env = "THALWEG_SCHEMA_BEGIN_EMPTY", value_parser = FalseyValueParser::new(), conflicts_with = "subject")]
     pub begin_empty: bool,
 }

@@ -1,51 +1,122 @@
-//! Saves the registry in the object store, and restores it from there.
+//! Saves the registry in the object store, and looks after its copies there (ADR 55).
+//!
+//! A copy is deleted only after it was read, and the registry was found to have lost none of its schemas.
 
 use crate::Schemas;
-use crate::replica::Written;
-use crate::rights::SubjectRights;
+use crate::copies::{MAX_COPIES, storage_error};
+use crate::replica::Snapshot;
 use crate::workers::on_worker;
-use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::SUBJECT_SUFFIXES;
+use thalweg_core::{ErrorCode, Timestamp, TopicId};
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
-use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition, SchemaRecord};
-use thalweg_schema::{AllRights, Change, Registry, RestoreWarnings};
-use thalweg_tier::TierError;
+use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition};
+use thalweg_schema::{Change, Draft, Registry};
+use thalweg_tier::Key;
 use thalweg_tier::schemas::SavedCopy;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
-/// The time limit for reading the registry.
+/// The time limit for reading the registry, or for adding lost schemas to it.
 const CALL_TIME: Duration = Duration::from_secs(5);
 /// For how many of the tier's long intervals uploads wait for a registry that cannot be saved.
 const WAITING_ROUNDS: u32 = 5;
-/// The most copies of a registry that a restore reads. There are several only if brokers have saved at the
-/// same time, or could not delete.
-const MAX_COPIES: usize = 8;
-/// A write of a restore ends with the record that reaches this many bytes.
-const WRITE_BYTES: usize = 1 << 20;
+/// How many copies are kept.
+const GENERATIONS: usize = 4;
+/// After how many of the tier's long intervals the newest copy and refused ones are read again.
+const RECHECK_ROUNDS: u32 = 10;
 
 /// The state of this broker's backups of the registry.
 pub struct Saves {
     /// One save runs at a time.
     turn: Semaphore,
-    /// The position that the object store is known to have.
-    saved_position: Mutex<Option<SchemaLogPosition>>,
-    /// The time of the first failure since the last success.
+    last: Mutex<Option<LastSave>>,
+    /// The copies that were compared with the registry.
+    checks: Mutex<BTreeMap<Key, Check>>,
+    /// The time of the first failure before an upload since the last success.
     failing_since: Mutex<Option<Instant>>,
+}
+
+/// A state that the object store is known to have.
+struct LastSave {
+    position: Option<SchemaLogPosition>,
+    key: Key,
+}
+
+/// The last check of a copy.
+struct Check {
+    /// The coordinator's generation. Another one has loaded the log again, and may have found less.
+    generation: Option<u64>,
+    at: Instant,
+    finding: Finding,
+}
+
+/// The result of a check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Finding {
+    /// The registry has lost none of the copy's schemas.
+    Intact,
+    /// The object is damaged or gone.
+    Damaged,
+    /// The store does not serve the object, which may be archived. It is kept, and checked again.
+    Refused,
 }
 
 impl Default for Saves {
     fn default() -> Saves {
-        Saves { turn: Semaphore::new(1), saved_position: Mutex::default(), failing_since: Mutex::default() }
+        Saves {
+            turn: Semaphore::new(1),
+            last: Mutex::default(),
+            checks: Mutex::default(),
+            failing_since: Mutex::default(),
+        }
+    }
+}
+
+impl Saves {
+    fn is_unreadable(&self, copy: &SavedCopy) -> bool {
+        self.checks.lock().get(&copy.key).is_some_and(|check| check.finding != Finding::Intact)
+    }
+
+    /// Forgets outdated checks, and returns the next copies to check, newest first.
+    fn unchecked<'a>(
+        &self,
+        tier: &BrokerTier,
+        copies: &'a [SavedCopy],
+        generation: Option<u64>,
+    ) -> Vec<&'a SavedCopy> {
+        let mut checks = self.checks.lock();
+        checks.retain(|key, check| {
+            let Ok(index) = copies.binary_search_by(|copy| copy.key.cmp(key)) else { return false };
+            let is_watched = index + 1 == copies.len() || check.finding == Finding::Refused;
+            let is_due = is_watched && check.at.elapsed() >= tier.long_interval() * RECHECK_ROUNDS;
+            check.generation == generation && !is_due
+        });
+        copies.iter().rev().filter(|copy| !checks.contains_key(&copy.key)).take(MAX_COPIES).collect()
+    }
+
+    /// Forgets the last save unless its copy is among these, and intact.
+    fn forget_lost_save(&self, copies: &[SavedCopy]) {
+        let is_intact = |key: &Key| copies.iter().any(|copy| copy.key == *key && !self.is_unreadable(copy));
+        self.last.lock().take_if(|last| !is_intact(&last.key));
+    }
+
+    /// The checked copies before the newest `kept` ones. Those of an earlier registry are never deleted.
+    fn obsolete(&self, mut copies: Vec<SavedCopy>, registry: TopicId, kept: usize) -> Vec<SavedCopy> {
+        copies.retain(|copy| copy.registry == registry);
+        copies.truncate(copies.len().saturating_sub(kept));
+        // Brokers that save at the same time can write an older state under a later key.
+        let current = self.last.lock().as_ref().map(|last| last.key.clone());
+        let checks = self.checks.lock();
+        let was_read = |key: &Key| checks.get(key).is_some_and(|check| check.finding != Finding::Refused);
+        copies.retain(|copy| was_read(&copy.key) && Some(&copy.key) != current.as_ref());
+        copies
     }
 }
 
@@ -68,191 +139,135 @@ impl Schemas {
         })
     }
 
+    /// Checks the copies, saves the registry if it has changed or its copy is lost, and deletes obsolete
+    /// copies. One broker calls this regularly, and reports the error.
+    pub fn maintain_copies<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(registry) = self.replica.topic_id() else { return Ok(()) };
+            // The copies are listed before the state is read, so that the state is at least as new as they are.
+            let copies = SavedCopy::list(tier.objects(), tier.owner()).await.map_err(storage_error)?;
+            let generation = self.current().await?.position.map(|position| position.generation);
+            let mut checked = Ok(());
+            for copy in self.saves.unchecked(tier, &copies, generation) {
+                checked = checked.and(self.check_copy(tier, copy, generation).await);
+            }
+            self.saves.forget_lost_save(&copies);
+            self.save_changes(tier).await?;
+            if tier.may_delete() {
+                // Unless deletions are remembered, an older copy would bring deleted versions back.
+                let kept = if self.replica.keeps_history() { GENERATIONS } else { 1 };
+                let obsolete = self.saves.obsolete(copies, registry, kept);
+                let deleted = SavedCopy::delete(tier.objects(), obsolete).await.map_err(|error| {
+                    let message =
+                        format!("the newest copy is saved, but older ones cannot be deleted: {error}");
+                    ApiError::new(ErrorCode::StorageError, message)
+                });
+                checked = checked.and(deleted);
+            }
+            checked
+        })
+    }
+
     async fn save_changes(&self, tier: &BrokerTier) -> Result<(), ApiError> {
         let Some(registry) = self.replica.topic_id() else { return Ok(()) };
-        let caller = || Caller::of_broker(Instant::now() + CALL_TIME);
-        let wanted = self.replica.current(&caller()).await?.position;
+        let wanted = self.current().await?.position;
         let _turn = self.saves.turn.acquire().await;
-        if *self.saves.saved_position.lock() == wanted {
+        if self.saves.last.lock().as_ref().is_some_and(|last| last.position == wanted) {
             return Ok(());
         }
-        let objects = tier.objects();
-        let owner = tier.owner();
-        // The copies are listed before the state is read, so that the state is at least as new as they are.
-        let mut older = SavedCopy::list(objects, owner).await.map_err(storage_error)?;
-        let state = self.replica.current(&caller()).await?;
-        // The copies of a registry that was lost are never deleted.
-        older.retain(|copy| copy.registry == registry);
+        let newest = SavedCopy::list(tier.objects(), tier.owner()).await.map_err(storage_error)?.pop();
+        let state = self.current().await?;
         let position = state.position;
         let encode = move || SavedSchemas { records: state.registry.records() }.encode_to_vec();
         let bytes = on_worker(&self.workers, encode).await?;
-        let is_saved = older.pop_if(|newest| newest.has(&bytes)).is_some();
-        if !is_saved {
-            let now = self.context.clock.now();
-            SavedCopy::store(objects, owner, (now, registry), bytes).await.map_err(storage_error)?;
-        }
-        *self.saves.saved_position.lock() = position;
-        if !tier.may_delete() {
-            older.clear();
-        }
-        SavedCopy::delete(objects, older).await.map_err(storage_error)
-    }
-
-    /// Adds the schemas that the cluster with the id `owner` has saved to this registry. Returns how many
-    /// were new, and the warnings.
-    ///
-    /// Errors: `PERMISSION_DENIED` if the subjects of `topic` would be left out. `POLICY_VIOLATION` if an id or a version means another schema here.
-    pub fn restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        owner: &'a str,
-        topic: &'a str,
-    ) -> CallFuture<'a, (usize, RestoreWarnings)> {
-        Box::pin(async move {
-            let required = SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"));
-            match self.load(tier, owner).await? {
-                Some(copy) => self.import(caller, Arc::new(copy), &required).await,
-                None => Ok((0, RestoreWarnings::default())),
+        let key = match newest {
+            Some(newest) if newest.has(&bytes) && !self.saves.is_unreadable(&newest) => newest.key,
+            _ => {
+                // The new copy must come last, even if a clock is wrong.
+                let earliest = newest.map_or(0, |newest| newest.written.as_millis().saturating_add(1));
+                let written = self.context.clock.now().max(Timestamp(earliest));
+                let stored = SavedCopy::store(tier.objects(), tier.owner(), registry, written, bytes).await;
+                stored.map_err(storage_error)?
             }
-        })
+        };
+        *self.saves.last.lock() = Some(LastSave { position, key });
+        Ok(())
     }
 
-    /// Fails if [`restore`](Self::restore) would be refused. Changes nothing.
-    pub fn check_restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        owner: &'a str,
-        topic: &'a str,
-    ) -> CallFuture<'a, ()> {
-        Box::pin(async move {
-            let Some(copy) = self.load(tier, owner).await? else { return Ok(()) };
-            let required = SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"));
-            let base = self.replica.current(caller).await?;
-            let access = caller.access.clone();
-            let plan = move || base.registry.restore(&copy, &required, &SubjectRights(&access)).map(drop);
-            on_worker(&self.workers, plan).await?
-        })
-    }
-
-    /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
-    pub fn reserve_ids<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        owner: &'a str,
-    ) -> CallFuture<'a, ()> {
-        Box::pin(async move {
-            match self.load(tier, owner).await? {
-                Some(copy) => self.import(caller, Arc::new(copy.used_ids()), &[]).await.map(drop),
-                None => Ok(()),
-            }
-        })
-    }
-
-    /// Writes the parts of `copy` that this registry lacks. Plans the rest again after a conflict.
-    async fn import(
+    /// Reads a copy, and notes the finding. After an error, the next round checks the copy again.
+    async fn check_copy(
         &self,
-        caller: &Caller,
-        copy: Arc<Registry>,
-        required: &[String],
-    ) -> Result<(usize, RestoreWarnings), ApiError> {
-        let mut first_count = None;
-        let mut first_warnings = None;
-        'plan: while Instant::now() < caller.until() {
-            let base = self.replica.current(caller).await?;
-            let count_before = *first_count.get_or_insert(base.registry.schema_count());
-            let mut state = Arc::clone(&base);
-            let copy = Arc::clone(&copy);
-            let required = required.to_vec();
-            let access = caller.access.clone();
-            let plan = move || base.registry.restore(&copy, &required, &SubjectRights(&access));
-            let Change { records, answer } = on_worker(&self.workers, plan).await??;
-            // A later plan sees the writes of this one.
-            let warnings = first_warnings.get_or_insert(answer);
-            for records in split_into_writes(records) {
-                match self.replica.write(caller, &state, records).await? {
-                    Written::Yes(written) => state = written,
-                    Written::No | Written::Perhaps => continue 'plan,
-                }
+        tier: &BrokerTier,
+        saved: &SavedCopy,
+        generation: Option<u64>,
+    ) -> Result<(), ApiError> {
+        let age_ms = self.context.clock.now().millis_since(saved.written);
+        let is_new = Duration::from_millis(age_ms.unsigned_abs()) < tier.long_interval() * RECHECK_ROUNDS;
+        let finding = match self.load(tier, saved).await? {
+            Ok(copy) => {
+                self.add_lost_schemas(tier, saved, copy).await?;
+                Finding::Intact
             }
-            return Ok((state.registry.schema_count().saturating_sub(count_before), warnings.clone()));
-        }
-        Err(ApiError::new(
-            ErrorCode::RequestTimedOut,
-            "the schemas were not restored in time; run the restore again",
-        ))
+            Err(error) if error.is_loss() => Finding::Damaged,
+            // A further copy would be refused too.
+            Err(error) if is_new => return Err(storage_error(error)),
+            Err(_) => Finding::Refused,
+        };
+        let check = Check { generation, at: Instant::now(), finding };
+        self.saves.checks.lock().insert(saved.key.clone(), check);
+        Ok(())
     }
 
-    /// The newest copy of a cluster's registry, merged with the older ones.
-    async fn load(&self, tier: &BrokerTier, owner: &str) -> Result<Option<Registry>, ApiError> {
-        let copies = SavedCopy::list(tier.objects(), owner).await.map_err(storage_error)?;
-        let mut merged = None;
-        let mut counts = HashMap::<_, usize>::new();
-        for saved in copies.into_iter().rev() {
-            let count = counts.entry(saved.registry).or_default();
-            *count += 1;
-            if *count > MAX_COPIES {
-                continue;
-            }
-            let is_newest = *count == 1;
-            let bytes = match saved.load(tier.objects()).await {
-                Err(TierError::Missing(_) | TierError::Damaged(_)) if !is_newest => continue,
-                loaded => loaded.map_err(storage_error)?,
-            };
-            let work = move || merge(merged, &saved, bytes, is_newest);
-            merged = Some(on_worker(&self.workers, work).await??);
+    /// Adds the schemas of a copy that the registry has lost. The metadata does not know of every loss: all
+    /// volumes may have been restored from snapshots.
+    async fn add_lost_schemas(
+        &self,
+        tier: &BrokerTier,
+        saved: &SavedCopy,
+        copy: Registry,
+    ) -> Result<(), ApiError> {
+        // While the folder has another user, the schemas may be those of a running copy of this cluster.
+        let may_add = tier.may_delete();
+        // If the registry cannot remember skipped ids, they would count as deleted in the next round.
+        let may_skip = self.replica.keeps_history();
+        let plan = move |base: &Snapshot| plan_recovery(&base.registry, &copy, may_skip, may_add);
+        let caller = Caller::of_broker(Instant::now() + CALL_TIME);
+        match self.write_in_parts(&self.replica, &caller, plan).await? {
+            Some(id) => Err(not_recovered(saved, id, may_add)),
+            None => Ok(()),
         }
-        Ok(merged)
+    }
+
+    async fn current(&self) -> Result<Arc<Snapshot>, ApiError> {
+        self.replica.current(&Caller::of_broker(Instant::now() + CALL_TIME)).await
     }
 }
 
-/// Decodes a copy, and adds it to the newer ones. `is_newest`: there is no newer copy of the same registry.
-fn merge(
-    newer: Option<Registry>,
-    saved: &SavedCopy,
-    bytes: Bytes,
-    is_newest: bool,
-) -> Result<Registry, ApiError> {
-    let unreadable = |error| ApiError::new(ErrorCode::StorageError, format!("{}: {error}", saved.key));
-    let mut copy = Registry::default();
-    for record in SavedSchemas::decode(bytes).map_err(unreadable)?.records {
-        copy.apply(&record)?;
+/// Skips the ids that only the copy knows, and adds their schemas, as far as allowed. The answer is an id
+/// that is still lost then.
+fn plan_recovery(
+    base: &Registry,
+    copy: &Registry,
+    may_skip: bool,
+    may_add: bool,
+) -> Result<Change<Option<i32>>, ApiError> {
+    let Some(lost) = base.last_lost_id(copy) else { return Ok(Change { records: Vec::new(), answer: None }) };
+    let mut draft = Draft::new(base);
+    if may_skip && lost > base.highest_id() {
+        draft.add(base.skip_ids(copy.highest_possible_id()))?;
     }
-    let Some(mut merged) = newer else { return Ok(copy) };
-    match merged.restore(&copy, &[], &AllRights) {
-        Ok(change) => change.records.iter().try_for_each(|record| merged.apply(record))?,
-        // A version was removed since, and its number was used again.
-        Err(_) if !is_newest => {}
-        Err(error) => {
-            let message =
-                format!("the old cluster has had two registries; {} is that of the earlier one", saved.key);
-            return Err(ApiError::new(error.code, message));
-        }
+    if may_add {
+        draft.add(draft.state.recover(copy))?;
     }
-    Ok(merged)
+    Ok(Change { answer: draft.state.last_lost_id(copy), records: draft.records })
 }
 
-/// Splits records into writes of about [`WRITE_BYTES`].
-fn split_into_writes(records: Vec<SchemaRecord>) -> Vec<Vec<SchemaRecord>> {
-    let mut writes = Vec::new();
-    let mut write = Vec::new();
-    let mut bytes = 0;
-    for record in records {
-        bytes += record.encoded_len();
-        write.push(record);
-        if bytes >= WRITE_BYTES {
-            writes.push(std::mem::take(&mut write));
-            bytes = 0;
-        }
-    }
-    if !write.is_empty() {
-        writes.push(write);
-    }
-    writes
-}
-
-fn storage_error(error: TierError) -> ApiError {
-    ApiError::new(ErrorCode::StorageError, error.to_string())
+fn not_recovered(copy: &SavedCopy, id: i32, was_tried: bool) -> ApiError {
+    let advice = if was_tried {
+        "its id or its version has another schema now. To accept that, move the object out of its folder"
+    } else {
+        "it is added when this cluster is the only user of its folder"
+    };
+    let message = format!("the registry lacks the schema that {} has for the id {id}; {advice}", copy.key);
+    ApiError::new(ErrorCode::PolicyViolation, message)
 }

@@ -8,8 +8,12 @@
 #![forbid(unsafe_code)]
 
 mod backup;
+mod copies;
+mod long_change;
 mod records;
+mod repair;
 mod replica;
+mod restore;
 mod rights;
 mod validate;
 mod workers;
@@ -25,7 +29,7 @@ use thalweg_core::ErrorCode;
 use thalweg_core::access::DeniedReference;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::{Change, Codecs, Registry, Rights, check_size};
+use thalweg_schema::{Change, Codecs, Registry, Rights, adds_schema, check_size};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 use tonic_prost::prost::Message;
@@ -48,6 +52,7 @@ type Rule<R, T> = fn(&Registry, &R, &dyn Rights) -> Result<T, ApiError>;
 /// The operations of `SchemaService`. Keep the [`Charge`] of a response as long as the response.
 pub struct Schemas {
     context: BrokerContext,
+    local: Arc<LocalBroker>,
     replica: Arc<Replica>,
     /// One permit for each KiB of the requests' memory.
     requests: Semaphore,
@@ -66,7 +71,8 @@ impl Schemas {
     pub fn new(local: Arc<LocalBroker>, coordinators: Arc<dyn Coordinators>) -> Schemas {
         Schemas {
             context: local.context(),
-            replica: Arc::new(Replica::new(local, coordinators)),
+            replica: Arc::new(Replica::new(Arc::clone(&local), coordinators)),
+            local,
             requests: Semaphore::new(MAX_REQUESTS_KIB),
             workers: Arc::new(Semaphore::new(WORKERS)),
             changing: Semaphore::new(1),
@@ -122,8 +128,8 @@ impl Schemas {
         request: v1::ConfigureSubjectRequest,
     ) -> CallFuture<'a, (v1::ConfigureSubjectResponse, Charge)> {
         Box::pin(async move {
-            if request.begin_empty && !self.exists() {
-                self.replica.create(caller, true).await?;
+            if request.begin_empty {
+                self.begin_empty(caller).await?;
             }
             self.change(caller, request, |registry, request, _| registry.configure(request)).await
         })
@@ -245,6 +251,13 @@ impl Schemas {
                 // Most registrations change nothing, and need no turn.
                 if turn.is_none() {
                     turn = Some(timeout_at(until, self.changing.acquire()).await.map_err(|_| busy())?);
+                }
+                // If this skips ids, the write fails, and the change is planned again.
+                if base.position.is_some()
+                    && base.registry.highest_id() == 0
+                    && records.iter().any(adds_schema)
+                {
+                    self.skip_ids_of_saved_registries(caller).await?;
                 }
                 match self.replica.write(caller, &base, records).await? {
                     Written::Yes(_) => return Ok(answer),

@@ -8,14 +8,14 @@ use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::local::{InternalTopic, LocalBroker};
 use thalweg_coordination::{CallOutcome, Coordinators, Repeat, Subject, unexpected_reply};
-use thalweg_core::metadata::features::SCHEMAS_LEVEL;
+use thalweg_core::metadata::features::{SCHEMAS_LEVEL, SHARD_LOSS_LEVEL};
 use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
 use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicPartition};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
-use thalweg_schema::Registry;
+use thalweg_schema::{Registry, is_history};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -34,6 +34,15 @@ pub struct Snapshot {
     pub registry: Registry,
     /// The position.
     pub position: Option<SchemaLogPosition>,
+    /// The last metadata version at which the log may have lost records, or 0.
+    pub lost_at: u64,
+}
+
+impl Snapshot {
+    /// Whether the state may lack schemas that were registered.
+    pub fn needs_repair(&self) -> bool {
+        self.registry.needs_repair(self.lost_at)
+    }
 }
 
 /// The result of a write.
@@ -68,12 +77,36 @@ pub struct Replica {
     state: Mutex<State>,
     /// One call at a time reads changes. Those that wait share the next read.
     reading: Semaphore,
+    /// Whether reads accept a state that needs a repair. Otherwise they fail, and the copy stays as it is.
+    is_for_repair: bool,
 }
 
 impl Replica {
     /// An empty copy.
     pub fn new(local: Arc<LocalBroker>, coordinators: Arc<dyn Coordinators>) -> Replica {
-        Replica { local, coordinators, state: Mutex::default(), reading: Semaphore::new(1) }
+        Replica {
+            local,
+            coordinators,
+            state: Mutex::default(),
+            reading: Semaphore::new(1),
+            is_for_repair: false,
+        }
+    }
+
+    /// A second, empty copy that also reads and writes a registry that needs a repair.
+    pub fn for_repair(&self) -> Arc<Replica> {
+        let empty = Replica::new(Arc::clone(&self.local), Arc::clone(&self.coordinators));
+        Arc::new(Replica { is_for_repair: true, ..empty })
+    }
+
+    /// The state that was read last.
+    pub fn last_read(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.state.lock().snapshot)
+    }
+
+    /// Whether the feature level lets the registry remember deletions, skipped ids and losses.
+    pub fn keeps_history(&self) -> bool {
+        self.local.engine.metadata.image().feature_level() >= SHARD_LOSS_LEVEL
     }
 
     /// A state that may lack the changes of the last second, or all since the coordinator has last answered.
@@ -92,7 +125,7 @@ impl Replica {
             };
             let _ = in_own_task(refresh).await;
         }
-        Arc::clone(&self.state.lock().snapshot)
+        self.last_read()
     }
 
     /// A state with all changes that were answered before this call.
@@ -118,7 +151,7 @@ impl Replica {
             state.last_proof_done = state.last_proof_begun;
             state.refresh_at = Some(Instant::now() + FRESH_FOR);
         }
-        Ok(Arc::clone(&self.state.lock().snapshot))
+        Ok(self.last_read())
     }
 
     /// Reads the changes from the coordinator.
@@ -134,6 +167,13 @@ impl Replica {
             }
             page.records.iter().try_for_each(|record| snapshot.registry.apply(record))?;
             snapshot.position = page.position;
+            snapshot.lost_at = page.lost_at;
+            if !page.has_more && snapshot.needs_repair() && !self.is_for_repair {
+                self.state.lock().partial = Some(snapshot);
+                let message = "the registry may have lost schemas, and the brokers are restoring them; retry, \
+                    or see: thalweg cluster health";
+                return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
+            }
             self.state.lock().partial = page.has_more.then(|| snapshot.clone());
             if !page.has_more {
                 self.publish(snapshot, true);
@@ -159,8 +199,14 @@ impl Replica {
         &self,
         caller: &Caller,
         base: &Snapshot,
-        records: Vec<SchemaRecord>,
+        mut records: Vec<SchemaRecord>,
     ) -> Result<Written, ApiError> {
+        if !self.keeps_history() {
+            records.retain(|record| !is_history(record));
+        }
+        if records.is_empty() {
+            return Ok(Written::Yes(Arc::new(base.clone())));
+        }
         let shard = match self.shard(base.position.is_some()).await? {
             Some(shard) if base.position.is_some() => shard,
             Some(_) => return Ok(Written::No),
@@ -173,7 +219,7 @@ impl Replica {
         if !reply.is_written {
             return Ok(if may_have_run { Written::Perhaps } else { Written::No });
         }
-        let written = Snapshot { registry, position: reply.position };
+        let written = Snapshot { registry, position: reply.position, lost_at: base.lost_at };
         self.publish(written.clone(), false);
         Ok(Written::Yes(Arc::new(written)))
     }

@@ -1,13 +1,12 @@
-//! Copies of the registry, and their restore into another one.
+//! Copies of the registry: their restore into another registry, and the repair of one that has lost records.
 
+use super::merge::{Merge, Skipped};
 use super::records::Key;
-use super::register::is_same;
-use super::{Change, Registry, Rights, VersionKey, forbidden};
-use std::collections::btree_map::Entry;
+use super::{Change, Registry, Rights, forbidden};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use thalweg_core::Timestamp;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_proto::internal::v1::{SchemaRecord, StoredSchemaVersion};
+use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
 
 /// The most ids in a warning.
@@ -23,8 +22,31 @@ pub struct RestoreWarnings {
     pub skipped_subjects: usize,
     /// The settings of the whole registry as text, if the caller may not change them or the registry has schemas already.
     pub skipped_settings: Option<String>,
-    /// Ids that one registry has, and that the other may have used for a schema that it has deleted permanently.
+    /// Ids that one registry has, and that the other may have used for a schema of which it has no fingerprint.
     pub ambiguous_ids: Vec<i32>,
+}
+
+/// A change in several steps. Each step is planned on the result of those before it.
+#[derive(Debug)]
+pub struct Draft {
+    /// The state after the steps so far.
+    pub state: Registry,
+    /// Their records.
+    pub records: Vec<SchemaRecord>,
+}
+
+impl Draft {
+    /// A change without steps.
+    pub fn new(base: &Registry) -> Draft {
+        Draft { state: base.clone(), records: Vec::new() }
+    }
+
+    /// Adds a step.
+    pub fn add(&mut self, records: Vec<SchemaRecord>) -> Result<(), ApiError> {
+        records.iter().try_for_each(|record| self.state.apply(record))?;
+        self.records.extend(records);
+        Ok(())
+    }
 }
 
 impl Registry {
@@ -35,155 +57,166 @@ impl Registry {
 
     /// Records that give this state, without its modes.
     pub fn records(&self) -> Vec<SchemaRecord> {
-        Registry::default().lacking_of(self, &BTreeSet::new())
+        let empty = Registry::default();
+        let merge = Merge::new(&empty, self, |_, _| false);
+        let mut records = merge.schema_records(&Skipped::new());
+        records.extend(merge.settings_records(&Skipped::new()));
+        records.extend(self.first_skipped_id.map(|id| Key::FirstSkippedId.set(&id)));
+        records
     }
 
-    /// Adds what this state lacks of a copy. What it has stays as it is. Subjects that the caller may not change are
-    /// left out, and so are those that reference them.
+    /// Adds what this state lacks of a copy. Subjects that the caller may not change are left out, and so are
+    /// those that reference them. A version that was permanently deleted here returns only if its subject is
+    /// `required`, or if an added version references it.
     ///
-    /// Errors: `PERMISSION_DENIED` if such a subject is `required`. `POLICY_VIOLATION` if an
-    /// id or a version means different schemas in the two, or the registry would be full.
+    /// Errors: `PERMISSION_DENIED` if a `required` subject is left out. `POLICY_VIOLATION` if an id or a
+    /// version means different schemas in the two, or the registry would be full.
     pub fn restore(
         &self,
         copy: &Registry,
         required: &[String],
         rights: &dyn Rights,
     ) -> Result<Change<RestoreWarnings>, ApiError> {
-        let needed = self.needed_rights(copy);
-        let causes = self.subjects_to_skip(copy, &needed, rights);
-        let skipped = BTreeSet::from_iter(causes.keys().copied());
-        self.check_conflicts(copy, &skipped, rights)?;
-        let missing = required.iter().filter_map(|subject| causes.get(subject.as_str()));
-        let restored = needed.keys().filter(|subject| !skipped.contains(*subject));
+        let required = BTreeSet::from_iter(required.iter().map(String::as_str));
+        let merge = Merge::new(self, copy, |subject, id| {
+            !required.contains(subject) && self.has_removed(subject, id)
+        });
+        let needed = needed_rights(&merge);
+        let may_change = |subject: &str| {
+            needed[subject].iter().all(|operation| rights.may(*operation, name_in_rules(subject)))
+        };
+        let skipped = merge.with_referrers(needed.keys().copied().filter(|subject| !may_change(subject)));
+        self.check_conflicts(copy, &merge, &skipped, rights)?;
+        let missing = required.iter().filter_map(|subject| skipped.get(*subject));
+        let restored = needed.keys().filter(|subject| !skipped.contains_key(*subject));
         for subject in missing.chain(restored) {
             for operation in &needed[subject] {
                 rights.check(*operation, name_in_rules(subject))?;
             }
         }
-        let records = self.lacking_of(copy, &skipped);
+        // The settings come first: a restore that is resumed finds a registry that is no longer empty.
+        let mut records = merge.settings_records(&skipped);
+        records.extend(merge.schema_records(&skipped));
         self.check_room(&records)?;
-        let gets_settings = needed.contains_key("") && !skipped.contains("");
+        let gets_settings = needed.contains_key("") && !skipped.contains_key("");
         let lacks_settings = !gets_settings && !self.settings.contains_key("");
+        let ambiguous_ids = self.ids_forgotten_in(copy).chain(copy.ids_forgotten_in(self));
         let answer = RestoreWarnings {
-            skipped_subjects: skipped.iter().filter(|subject| !subject.is_empty()).count(),
-            skipped_settings: copy.settings.get("").filter(|_| lacks_settings).map(settings_text),
-            ambiguous_ids: self
-                .ids_removed_in(copy)
-                .chain(copy.ids_removed_in(self))
-                .take(MAX_AMBIGUOUS_IDS)
-                .collect(),
+            skipped_subjects: skipped.keys().filter(|subject| !subject.is_empty()).count(),
+            skipped_settings: if lacks_settings { copy.settings.get("").map(settings_text) } else { None },
+            ambiguous_ids: ambiguous_ids.take(MAX_AMBIGUOUS_IDS).collect(),
         };
         Ok(Change { records, answer })
     }
 
-    /// A copy without subjects. Its restore only keeps new schemas from getting the ids of this state.
-    pub fn used_ids(&self) -> Registry {
-        Registry { highest_id: self.highest_id, ..Registry::default() }
+    /// Adds what this state has lost, from another state of the same registry. Deleted versions stay deleted,
+    /// and subjects with a conflict are left out.
+    pub fn recover(&self, copy: &Registry) -> Vec<SchemaRecord> {
+        self.add_without_conflicts(copy, |subject, id| {
+            self.has_removed(subject, id) || self.may_have_forgotten(id)
+        })
+    }
+
+    fn add_without_conflicts(
+        &self,
+        copy: &Registry,
+        stays_deleted: impl Fn(&str, i32) -> bool,
+    ) -> Vec<SchemaRecord> {
+        let merge = Merge::new(self, copy, stays_deleted);
+        let skipped = merge.with_referrers(merge.conflicting_versions().map(|(subject, _)| &**subject));
+        // A state that lacks no version is probably the newer one, and has unset its settings on purpose.
+        let mut records = if merge.wanted.is_empty() { Vec::new() } else { merge.settings_records(&skipped) };
+        records.extend(merge.schema_records(&skipped));
+        records
+    }
+
+    /// Whether the log may have lost records at the metadata version `lost_at`, and is not repaired yet.
+    pub fn needs_repair(&self, lost_at: u64) -> bool {
+        lost_at != 0 && lost_at != self.repaired_loss
+    }
+
+    /// Skips all ids that may have been used before a loss, and adds what the `copies` have. Only the last
+    /// record ends [`needs_repair`](Self::needs_repair).
+    pub fn repair(
+        &self,
+        lost_at: u64,
+        copies: &[Registry],
+        now: Timestamp,
+    ) -> Result<Vec<SchemaRecord>, ApiError> {
+        let mut draft = Draft::new(self);
+        if self.needs_repair(lost_at) {
+            let known = copies.iter().chain([self]).map(Registry::highest_possible_id);
+            draft.add(self.skip_ids(known.fold(Registry::highest_unknown_id(now), i32::max)))?;
+            for copy in copies {
+                // After a loss, a missing id is no sign of a deletion.
+                let state = &draft.state;
+                let records = state.add_without_conflicts(copy, |subject, id| state.has_removed(subject, id));
+                draft.add(records)?;
+            }
+            draft.add(vec![Key::RepairedLoss.set(&lost_at)])?;
+        }
+        Ok(draft.records)
     }
 
     /// Checks that the ids of a copy mean the same schemas here, with the same references.
     fn check_conflicts(
         &self,
         copy: &Registry,
-        skipped: &BTreeSet<&str>,
+        merge: &Merge<'_>,
+        skipped: &Skipped<'_>,
         rights: &dyn Rights,
     ) -> Result<(), ApiError> {
-        for (id, schema) in &copy.schemas {
-            if self.schemas.get(id).is_some_and(|own| !is_same(own, schema)) {
-                return Err(forbidden(format!("the id {id} belongs to another schema here")));
-            }
+        if let Some(id) = merge.conflicting_ids.first() {
+            return Err(forbidden(format!(
+                "the id {id} belongs to another schema here ({}) than in the saved registry ({})",
+                self.place_of(*id, rights),
+                copy.place_of(*id, rights)
+            )));
         }
-        for (key @ (subject, number), version) in &copy.versions {
-            let matters = !skipped.contains(&**subject) || copy.referrers_of(key).next().is_some();
-            if matters && self.versions.get(key).is_some_and(|own| own.id != version.id) {
-                let name = match rights.may(Operation::Describe, subject) {
-                    true => format!("subject {subject:?}"),
-                    false => "a subject".to_owned(),
-                };
-                return Err(forbidden(format!("version {number} of {name} has another schema here")));
+        for key @ (subject, number) in merge.conflicting_versions() {
+            if !skipped.contains_key(&**subject) || copy.referrers_of(key).next().is_some() {
+                return Err(forbidden(format!(
+                    "version {number} of {} has another schema here; to restore the saved one, delete that \
+                     version permanently",
+                    subject_text(subject, rights)
+                )));
             }
         }
         Ok(())
     }
 
-    /// The ids of this state that `other` has used up without having a schema for them.
-    fn ids_removed_in<'a>(&'a self, other: &'a Registry) -> impl Iterator<Item = i32> {
-        self.schemas
-            .range(..=other.highest_id)
-            .map(|(id, _)| *id)
-            .filter(|id| !other.schemas.contains_key(id))
-    }
-
-    /// Whether a version of a copy is missing here, or has another schema.
-    fn differs(&self, copy: &Registry, key: &VersionKey) -> bool {
-        self.versions.get(key).map(|own| own.id) != copy.versions.get(key).map(|saved| saved.id)
-    }
-
-    fn needed_rights<'a>(&'a self, copy: &'a Registry) -> NeededRights<'a> {
-        let mut needed = NeededRights::new();
-        for (subject, _) in copy.versions.keys().filter(|key| self.differs(copy, key)) {
-            needed.entry(subject).or_default().insert(Operation::Write);
+    /// Says where a schema is, for an error message.
+    fn place_of(&self, id: i32, rights: &dyn Rights) -> String {
+        match self.versions_with(id).next() {
+            Some((subject, number)) => format!("version {number} of {}", subject_text(subject, rights)),
+            None if self.schemas.contains_key(&id) => "left out by an earlier restore".to_owned(),
+            None => "deleted permanently".to_owned(),
         }
-        for (subject, _) in self.lacking_settings(copy) {
-            needed.entry(subject).or_default().insert(Operation::AlterConfigs);
-        }
-        needed
     }
 
-    /// Each subject to leave out, with the subject whose right is missing: itself, or one that it references.
-    fn subjects_to_skip<'a>(
-        &self,
-        copy: &'a Registry,
-        needed: &NeededRights<'a>,
-        rights: &dyn Rights,
-    ) -> BTreeMap<&'a str, &'a str> {
-        let may_change = |subject: &str| {
-            needed[subject].iter().all(|operation| rights.may(*operation, name_in_rules(subject)))
-        };
-        let refused = needed.keys().filter(|subject| !may_change(subject));
-        let mut waiting = Vec::from_iter(refused.map(|subject| (*subject, *subject)));
-        let mut skipped = BTreeMap::new();
-        while let Some((subject, cause)) = waiting.pop() {
-            let Entry::Vacant(entry) = skipped.entry(subject) else { continue };
-            entry.insert(cause);
-            for (key, _) in copy.versions_of(subject, true).filter(|(key, _)| self.differs(copy, key)) {
-                let referrers = copy.referrers_of(key).flat_map(|id| copy.versions_with(id));
-                let lacking = referrers.filter(|key| self.differs(copy, key));
-                waiting.extend(lacking.map(|(referrer, _)| (&**referrer, cause)));
-            }
-        }
-        skipped
+    /// The ids of this state that `other` may have used for a schema of which it knows nothing.
+    fn ids_forgotten_in<'a>(&'a self, other: &'a Registry) -> impl Iterator<Item = i32> {
+        self.schemas.keys().copied().filter(|id| other.may_have_forgotten(*id))
     }
+}
 
-    /// The highest id comes first, so that no new schema takes an id of the others while they are written. The
-    /// schemas of `skipped` subjects come without their versions: nobody can read them, and no import can take their ids.
-    fn lacking_of(&self, other: &Registry, skipped: &BTreeSet<&str>) -> Vec<SchemaRecord> {
-        let highest = StoredSchemaVersion { id: other.highest_id, is_deleted: false };
-        let mut records =
-            Vec::from_iter((other.highest_id > self.highest_id).then(|| Key::HighestId.set(&highest)));
-        let is_wanted = |key: &VersionKey| !skipped.contains(&*key.0);
-        let schemas = other.schemas.iter().filter(|(id, _)| !self.schemas.contains_key(*id));
-        records.extend(schemas.map(|(id, schema)| Key::Schema(*id).set(&**schema)));
-        let versions =
-            other.versions.iter().filter(|(key, _)| !self.versions.contains_key(*key) && is_wanted(key));
-        records.extend(versions.map(|(key, version)| Key::Version(key.clone()).set(version)));
-        let settings = self.lacking_settings(other).filter(|(subject, _)| !skipped.contains(&***subject));
-        records.extend(settings.map(|(subject, settings)| Key::Settings(subject.clone()).set(&settings)));
-        records
+fn needed_rights<'a>(merge: &Merge<'a>) -> NeededRights<'a> {
+    let mut needed = NeededRights::new();
+    for (subject, _) in merge.wanted.keys().copied() {
+        needed.entry(subject).or_default().insert(Operation::Write);
     }
+    for (subject, _) in merge.lacking_settings() {
+        needed.entry(subject).or_default().insert(Operation::AlterConfigs);
+    }
+    needed
+}
 
-    /// The settings of a copy that this state lacks, without their modes.
-    fn lacking_settings<'a>(
-        &'a self,
-        copy: &'a Registry,
-    ) -> impl Iterator<Item = (&'a Arc<str>, v1::SubjectSettings)> {
-        // The registry's own settings also apply to the subjects that it has.
-        let lacking = copy.settings.iter().filter(move |(subject, _)| {
-            !self.settings.contains_key(*subject) && (!subject.is_empty() || self.schemas.is_empty())
-        });
-        lacking
-            .map(|(subject, settings)| (subject, v1::SubjectSettings { mode: 0, ..*settings }))
-            .filter(|(_, settings)| *settings != Default::default())
+/// Names a subject if the caller may know it.
+fn subject_text(subject: &str, rights: &dyn Rights) -> String {
+    if rights.may(Operation::Describe, subject) {
+        format!("subject {subject:?}")
+    } else {
+        "a subject".to_owned()
     }
 }
 

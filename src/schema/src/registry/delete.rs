@@ -45,14 +45,12 @@ impl Registry {
                 return Err(ApiError::new(ErrorCode::SchemaInUse, message));
             }
         }
+        let mut records = if request.permanent { self.remember_removal(&versions) } else { Vec::new() };
         // A version can have a reference to an earlier one.
-        let mut records =
-            Vec::from_iter(versions.iter().rev().map(|(key, version)| match request.permanent {
-                true => Key::Version((*key).clone()).delete(),
-                false => {
-                    Key::Version((*key).clone()).set(&StoredSchemaVersion { is_deleted: true, ..**version })
-                }
-            }));
+        records.extend(versions.iter().rev().map(|(key, version)| match request.permanent {
+            true => Key::Version((*key).clone()).delete(),
+            false => Key::Version((*key).clone()).set(&StoredSchemaVersion { is_deleted: true, ..**version }),
+        }));
         let ids =
             BTreeSet::from_iter(versions.iter().filter(|_| request.permanent).map(|(_, version)| version.id));
         let unused = ids.into_iter().filter(|id| self.versions_with(*id).all(|key| keys.contains(key)));

@@ -3,17 +3,21 @@
 mod backup;
 mod candidate;
 mod delete;
+mod ids;
+mod merge;
 mod read;
 mod records;
 mod register;
+mod removed;
 mod rights;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod usage;
 
-pub use backup::RestoreWarnings;
+pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
+pub use records::{adds_schema, is_history};
 pub use rights::{AllRights, Rights};
 
 use bytes::Bytes;
@@ -50,6 +54,12 @@ pub struct Registry {
     settings: OrdMap<Arc<str>, v1::SubjectSettings>,
     /// It stays when its schema is deleted, so that no id is given twice.
     highest_id: i32,
+    /// The first id that was skipped because another registry may have used it.
+    first_skipped_id: Option<i32>,
+    /// The permanently deleted versions, each with the fingerprint of its schema.
+    removed: OrdMap<removed::RemovedKey, Bytes>,
+    /// The metadata version of the last loss of records that was repaired, or 0.
+    repaired_loss: u64,
     by_fingerprint: OrdSet<(Bytes, i32)>,
     by_guid: OrdSet<(String, i32)>,
     /// The versions of each id.

@@ -1,4 +1,4 @@
-//! The records of `__schemas`. This format never changes.
+//! The records of `__schemas`. The format of a record never changes.
 //!
 //! | key, with big-endian numbers | value |
 //! |---|---|
@@ -6,8 +6,13 @@
 //! | 2 in two bytes, the id in four | `StoredSchema` |
 //! | 3 in two bytes, the version's number in four, the subject | `StoredSchemaVersion` |
 //! | 4 in two bytes, the subject | `SubjectSettings`. The empty subject is the registry |
+//! | 5 in two bytes, the id in four, 16 bytes of the subject's SHA-256 | `BytesValue` with a fingerprint |
+//! | 6 in two bytes | `Int32Value` with the first skipped id |
+//! | 7 in two bytes | `UInt64Value` with the last repaired loss |
 
+use super::removed::RemovedKey;
 use super::{Registry, VersionKey};
+use bytes::Bytes;
 use imbl::OrdSet;
 use prost::Message;
 use std::sync::Arc;
@@ -24,6 +29,9 @@ pub(super) enum Key {
     Schema(i32),
     Version(VersionKey),
     Settings(Arc<str>),
+    Removed(RemovedKey),
+    FirstSkippedId,
+    RepairedLoss,
 }
 
 impl Key {
@@ -35,6 +43,9 @@ impl Key {
                 [&[0, 3][..], &number.to_be_bytes(), subject.as_bytes()].concat()
             }
             Key::Settings(subject) => [&[0, 4][..], subject.as_bytes()].concat(),
+            Key::Removed(key) => [&[0, 5][..], &key.id.to_be_bytes(), &key.subject_hash].concat(),
+            Key::FirstSkippedId => vec![0, 6],
+            Key::RepairedLoss => vec![0, 7],
         }
     }
 
@@ -47,6 +58,12 @@ impl Key {
                 Key::Version((str::from_utf8(subject).ok()?.into(), i32::from_be_bytes(*number)))
             }
             [0, 4, subject @ ..] => Key::Settings(str::from_utf8(subject).ok()?.into()),
+            [0, 5, rest @ ..] => {
+                let (id, hash) = rest.split_first_chunk()?;
+                Key::Removed(RemovedKey { id: i32::from_be_bytes(*id), subject_hash: hash.try_into().ok()? })
+            }
+            [0, 6] => Key::FirstSkippedId,
+            [0, 7] => Key::RepairedLoss,
             _ => return None,
         })
     }
@@ -65,6 +82,17 @@ impl Key {
     pub(super) fn delete(&self) -> SchemaRecord {
         SchemaRecord { key: self.encode().into(), value: None }
     }
+}
+
+/// Whether a record is about the registry's past: a deletion, skipped ids or a loss. Such records need feature
+/// level 19. A change is also valid without them.
+pub fn is_history(record: &SchemaRecord) -> bool {
+    matches!(Key::decode(&record.key), Some(Key::Removed(_) | Key::FirstSkippedId | Key::RepairedLoss))
+}
+
+/// Whether a record gives an id to a schema.
+pub fn adds_schema(record: &SchemaRecord) -> bool {
+    record.value.is_some() && matches!(Key::decode(&record.key), Some(Key::Schema(_)))
 }
 
 /// The memory of a schema.
@@ -100,6 +128,21 @@ impl Registry {
             Key::HighestId => {
                 self.highest_id =
                     self.highest_id.max(decode::<StoredSchemaVersion>(record)?.unwrap_or_default().id);
+                return Ok(());
+            }
+            Key::FirstSkippedId => {
+                self.first_skipped_id = decode(record)?;
+                return Ok(());
+            }
+            Key::RepairedLoss => {
+                self.repaired_loss = decode(record)?.unwrap_or_default();
+                return Ok(());
+            }
+            Key::Removed(key) => {
+                match decode::<Bytes>(record)? {
+                    Some(fingerprint) => self.removed.insert(key, fingerprint),
+                    None => self.removed.remove(&key),
+                };
                 return Ok(());
             }
             Key::Schema(id) => {

@@ -1,5 +1,7 @@
 //! The rules of the registry. Each test with a link is a fault that another registry has had.
 
+mod copies;
+
 use super::{AllRights, Change, Registry, RestoreWarnings, Rights};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -477,7 +479,7 @@ fn an_id_that_a_restore_has_left_out_never_gets_another_meaning() {
     old.register("pay", record("Money", A)).unwrap();
     assert_eq!(old.register("shop", order()), Ok((1, 2)));
     let shop = &Prefixes("shop", "shop");
-    for copy in [old.now.clone(), old.now.used_ids()] {
+    for copy in [old.now.clone(), Registry { highest_id: 2, ..Registry::default() }] {
         let mut new = Logged::default();
         new.commit(new.now.restore(&copy, &[], shop)).unwrap();
         assert_eq!(new.register("pay", record("Money", r#"{"name": "b", "type": "int"}"#)), Ok((1, 3)));
@@ -486,18 +488,6 @@ fn an_id_that_a_restore_has_left_out_never_gets_another_meaning() {
             Err(E::PolicyViolation)
         );
         assert_eq!(new.register("shop", order()), Ok((1, 4)));
-    }
-}
-
-#[test]
-fn a_restore_warns_of_an_id_that_either_registry_has_deleted() {
-    let (mut deleted, mut kept) = (Logged::default(), Logged::default());
-    deleted.register("a", avro(r#""int""#)).unwrap();
-    deleted.delete("a", None, false).and_then(|_| deleted.delete("a", None, true)).unwrap();
-    kept.register("b", avro(r#""long""#)).unwrap();
-    kept.register("c", avro(r#""string""#)).unwrap();
-    for (target, copy) in [(&deleted, &kept), (&kept, &deleted)] {
-        assert_eq!(target.now.restore(&copy.now, &[], ALL).unwrap().answer.ambiguous_ids, [1]);
     }
 }
 

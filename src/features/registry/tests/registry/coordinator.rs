@@ -22,6 +22,7 @@ pub struct SchemaLog {
     /// Records of another broker, which arrive just before the next write.
     pub competing: Vec<SchemaRecord>,
     pub restarts: u64,
+    pub lost_at: u64,
     pub is_down: bool,
     pub loses_write_replies: bool,
 }
@@ -51,6 +52,7 @@ impl SchemaLog {
             records: self.records[start..end].to_vec(),
             position: self.position(end),
             has_more: end < self.records.len(),
+            lost_at: self.lost_at,
         }
     }
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod coordinator;
+mod copies;
 
 use coordinator::Coordinator;
 use std::sync::Arc;
@@ -17,8 +18,7 @@ use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
 use thalweg_registry::Schemas;
 use thalweg_tier::StoreLocation;
-use thalweg_tier::schemas::SavedCopy;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 const STRING: &str = r#""string""#;
 const LONG: &str = r#""long""#;
@@ -192,37 +192,6 @@ async fn json_is_encoded_and_decoded() {
     let request = v1::DecodeRecordsRequest { records: records(&[VALID]) };
     let (decoded, _) = cluster.schemas.decode_records(&client(), request).await.unwrap();
     assert_eq!(decoded.records[0].value.as_ref().unwrap().json, json);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_restore_adds_missing_schemas_and_refuses_conflicting_ids() {
-    let folder = TempDir::new().unwrap();
-    let tier = tier_in(&folder);
-    let old = Cluster::with_schema().await;
-    old.schemas.save(&tier).await.unwrap();
-
-    let new = Cluster::start().await;
-    assert_eq!(new.schemas.restore(&client(), &tier, "old", "t").await.unwrap(), (1, Default::default()));
-    assert_eq!(new.schemas.restore(&client(), &tier, "old", "t").await.unwrap(), (0, Default::default()));
-    new.validate(plain(&[VALID])).await.unwrap();
-
-    let conflicting = Cluster::start().await;
-    conflicting.register("a", LONG).await.unwrap();
-    let error = conflicting.schemas.restore(&client(), &tier, "old", "t").await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::PolicyViolation);
-}
-
-#[tokio::test(start_paused = true)]
-async fn older_copies_are_deleted_only_by_the_only_user_of_the_folder() {
-    let folder = TempDir::new().unwrap();
-    let tier = tier_in(&folder);
-    let cluster = Cluster::start().await;
-    for (subject, is_only_user, copies) in [("a", false, 1), ("b", false, 2), ("c", true, 1)] {
-        tier.set_only_user(is_only_user, Instant::now());
-        cluster.register(subject, STRING).await.unwrap();
-        cluster.schemas.save(&tier).await.unwrap();
-        assert_eq!(SavedCopy::list(tier.objects(), "old").await.unwrap().len(), copies, "{subject}");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,163 @@
+//! Restores the schemas of other clusters, and keeps their ids free until then.
+
+use crate::Schemas;
+use crate::copies::{SavedRegistry, storage_error};
+use crate::replica::Snapshot;
+use crate::rights::SubjectRights;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_core::ErrorCode;
+use thalweg_core::access::{MAX_FREELY_IMPORTED_ID, SUBJECT_SUFFIXES};
+use thalweg_partition::tier::BrokerTier;
+use thalweg_proto::ApiError;
+use thalweg_schema::{Change, Draft, Registry, RestoreWarnings, Rights};
+use thalweg_tier::schemas::SavedCopy;
+use thalweg_tier::topics;
+
+/// How long the first registration of a cluster waits for the object store.
+const FIRST_ID_WAIT: Duration = Duration::from_secs(5);
+/// The most ids that a warning names because one cluster has used them twice.
+const MAX_REUSED_IDS: usize = 20;
+
+/// A cluster from which topics are restored.
+struct Source {
+    saved: SavedRegistry,
+    /// The subjects of these topics.
+    required: Vec<String>,
+    /// The ids up to this one must not be given to new schemas.
+    last_used_id: i32,
+}
+
+impl Schemas {
+    /// Adds the schemas that clusters have saved to this registry. `topics` has the names of the restored topics
+    /// for each cluster's id. Checks everything before the first write. Returns how many schemas were new, and
+    /// the warnings.
+    ///
+    /// Errors: `PERMISSION_DENIED` if a subject of the topics would be left out. `POLICY_VIOLATION` if an id or
+    /// a version means another schema here.
+    pub fn restore<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        topics: &'a BTreeMap<String, Vec<String>>,
+        is_dry_run: bool,
+    ) -> CallFuture<'a, (usize, RestoreWarnings)> {
+        Box::pin(async move {
+            let mut sources = Vec::new();
+            for (owner, topics) in topics {
+                if let Some(saved) = self.load_all(tier, owner).await? {
+                    let last_used_id = last_used_id(tier, owner, &saved.registry);
+                    sources.push(Source { saved, required: subjects_of(topics), last_used_id });
+                }
+            }
+            // Such a restore needs no coordinator.
+            if sources.is_empty() {
+                return Ok((0, RestoreWarnings::default()));
+            }
+            let access = caller.access.clone();
+            let plan = move |base: &Snapshot| {
+                let mut change = plan_restore(&base.registry, &sources, &SubjectRights(&access))?;
+                if is_dry_run {
+                    change.records.clear();
+                }
+                Ok(change)
+            };
+            self.write_in_parts(&self.replica, caller, plan).await
+        })
+    }
+
+    /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
+    pub fn reserve_ids<'a>(
+        &'a self,
+        caller: &'a Caller,
+        tier: &'a BrokerTier,
+        owner: &'a str,
+    ) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let last = match self.load_all(tier, owner).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(saved)) => last_used_id(tier, owner, &saved.registry),
+                Err(error) => self.guess_last_id(&error.message),
+            };
+            self.skip_ids(caller, last).await
+        })
+    }
+
+    /// Lets an empty registry begin above the ids of all registries in the object store. Producers can reach a
+    /// new cluster before its restore.
+    pub(crate) async fn skip_ids_of_saved_registries(&self, caller: &Caller) -> Result<(), ApiError> {
+        let Some(tier) = self.local.engine.replicas.tier() else { return Ok(()) };
+        if !self.replica.keeps_history() {
+            return Ok(());
+        }
+        let last = match tokio::time::timeout(FIRST_ID_WAIT, self.last_id_in_store(tier)).await {
+            Ok(Ok(0)) => return Ok(()),
+            Ok(Ok(last)) => last,
+            Ok(Err(error)) => self.guess_last_id(&error.message),
+            Err(_) => self.guess_last_id("the object store does not answer"),
+        };
+        self.skip_ids(caller, last).await
+    }
+
+    /// The highest id that a cluster with a saved registry may have used, or 0.
+    async fn last_id_in_store(&self, tier: &BrokerTier) -> Result<i32, ApiError> {
+        let mut last = 0;
+        for owner in topics::owners(tier.objects()).await.map_err(storage_error)? {
+            let copies = SavedCopy::list(tier.objects(), &owner).await.map_err(storage_error)?;
+            let Some(newest) = copies.last() else { continue };
+            last = last.max(match self.load(tier, newest).await? {
+                // This registry may have been saved before its first schema.
+                Ok(copy) if copy.highest_id() == 0 && owner == tier.owner() => 0,
+                // An import into one cluster must not use up the ids of all others.
+                Ok(copy) => copy.highest_possible_id().min(MAX_FREELY_IMPORTED_ID),
+                Err(error) => self.guess_last_id(&error.to_string()),
+            });
+        }
+        Ok(last)
+    }
+
+    fn guess_last_id(&self, cause: &str) -> i32 {
+        let last = Registry::highest_unknown_id(self.context.clock.now());
+        tracing::warn!(
+            cause,
+            last,
+            "the saved schemas cannot be read; the ids that they may have are skipped"
+        );
+        last
+    }
+}
+
+/// Another cluster may have given out more ids after its last save.
+fn last_used_id(tier: &BrokerTier, owner: &str, saved: &Registry) -> i32 {
+    if owner == tier.owner() { saved.highest_id() } else { saved.highest_possible_id() }
+}
+
+fn subjects_of(topics: &[String]) -> Vec<String> {
+    topics.iter().flat_map(|topic| SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"))).collect()
+}
+
+fn plan_restore(
+    base: &Registry,
+    sources: &[Source],
+    rights: &dyn Rights,
+) -> Result<Change<(usize, RestoreWarnings)>, ApiError> {
+    let mut draft = Draft::new(base);
+    let mut warnings = RestoreWarnings::default();
+    for Source { saved, required, last_used_id } in sources {
+        if let Some(key) = &saved.conflicting_registry {
+            let message = format!("the old cluster has had two registries; {key} is that of the earlier one");
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+        }
+        draft.add(draft.state.skip_ids(*last_used_id))?;
+        let Change { records, answer } = draft.state.restore(&saved.registry, required, rights)?;
+        draft.add(records)?;
+        warnings.skipped_subjects += answer.skipped_subjects;
+        warnings.skipped_settings = warnings.skipped_settings.or(answer.skipped_settings);
+        warnings.ambiguous_ids.extend(answer.ambiguous_ids);
+        warnings.ambiguous_ids.extend(saved.reused_ids.iter().take(MAX_REUSED_IDS));
+    }
+    let added = draft.state.schema_count().saturating_sub(base.schema_count());
+    Ok(Change { records: draft.records, answer: (added, warnings) })
+}
