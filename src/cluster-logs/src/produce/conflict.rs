@@ -9,7 +9,9 @@ use crate::local::acks::{acknowledged, timed_out};
 use std::sync::Arc;
 use thalweg_core::{ErrorCode, Offset};
 use thalweg_partition::append::{Found, Write};
+use thalweg_partition::read::is_local;
 use thalweg_partition::replicas::{Partition, Role};
+use thalweg_partition::tier::skip_uploaded_markers;
 use thalweg_proto::{ApiError, Detail};
 use thalweg_runtime::blocking;
 use tokio::time::Instant;
@@ -66,25 +68,40 @@ impl Conflict {
                 ),
             };
         }
-        let log = Arc::clone(partition.log());
         let epoch = *epoch;
-        let offsets = self.expected..self.end;
-        let mut found = log.look(epoch, offsets.clone());
-        if found.is_none() {
-            let look =
-                tokio::time::timeout_at(until, blocking::run(move || log.look_thoroughly(epoch, offsets)));
-            found = look.await.map_err(|_| timed_out())?.ok().flatten();
-        }
+        let found = tokio::time::timeout_at(until, self.look()).await.map_err(|_| timed_out())??;
         match found {
             // After the epoch, the log may have been cut.
             _ if partition.leading().is_none_or(|role| role.leader_epoch != epoch) => {
                 retry("has another leader now")
             }
             None => retry("cannot be read from the expected offset on"),
-            Some(Found::Nothing) => {
-                retry("has only aborted records after the expected offset, which are skipped from now on")
-            }
+            Some(Found::Nothing) => retry(
+                "has only markers and aborted records after the expected offset, which are skipped from now on",
+            ),
             Some(found) => Ok(found),
+        }
+    }
+
+    /// Checks the offsets from the expected one on, in the object store and on the disk. `None` if the log
+    /// cannot be read.
+    async fn look(&self) -> Result<Option<Found>, ApiError> {
+        let partition = &self.present.partition;
+        let epoch = self.present.leader_epoch;
+        let end = self.end;
+        loop {
+            let Some(from) = skip_uploaded_markers(partition, epoch, self.expected..end).await? else {
+                return Ok(Some(Found::Record));
+            };
+            let log = Arc::clone(partition.log());
+            let mut found = log.look(epoch, from..end);
+            if found.is_none() {
+                found = blocking::run(move || log.look_thoroughly(epoch, from..end)).await.ok().flatten();
+            }
+            // A segment that was deleted meanwhile looks like a record.
+            if found != Some(Found::Record) || is_local(partition, from) {
+                return Ok(found);
+            }
         }
     }
 }

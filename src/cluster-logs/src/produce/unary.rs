@@ -44,7 +44,7 @@ pub async fn produce(
     let partition = request.partition.unwrap_or(-1);
     let caller = trace::current(writes.local.engine.replicas.tracing());
     let begun = Instant::now();
-    let appended = match append(writes, request, writer, caller, deadline).await {
+    let appended = match append_past_markers(writes, request, writer, caller, deadline).await {
         Ok(appended) => appended,
         Err(error) if without_acks => {
             tracing::debug!(%error, "a produce request without acks was refused");
@@ -62,6 +62,24 @@ pub async fn produce(
         () = tokio::time::sleep_until(until) => appended.answer(timed_out),
         () = writes.local.engine.answers_due() => appended.answer(errors::shutting_down),
     }
+}
+
+/// Like [`append`], with a second attempt for a conditional write. The first one may only have found out that
+/// the offsets after the expected one can be skipped.
+async fn append_past_markers(
+    writes: &Writes,
+    request: v1::ProduceRequest,
+    writer: Writer,
+    caller: Option<SpanContext>,
+    deadline: Option<Instant>,
+) -> Result<AppendedRequest, ApiError> {
+    if request.expected_offset.is_some() {
+        match append(writes, request.clone(), writer.clone(), caller.clone(), deadline).await {
+            Err(error) if error.code == ErrorCode::OffsetNotAvailable => {}
+            result => return result,
+        }
+    }
+    append(writes, request, writer, caller, deadline).await
 }
 
 /// Appends the records, after their partition has joined the transaction if they belong to one.

@@ -1,6 +1,8 @@
 //! Tells whether anybody has written after the offset that a conditional write expects.
 
+use super::aborts::Aborted;
 use super::{AbortedWalk, Log, LogRead, ReadBound};
+use crate::AbortedTransaction;
 use parking_lot::Mutex;
 use std::ops::Range;
 use thalweg_core::batch::BatchIter;
@@ -25,7 +27,7 @@ pub enum Found {
     Undecided,
 }
 
-/// The cached result of [`Log::look_thoroughly`].
+/// The cached result of [`Log::look_thoroughly`] and [`Log::skip_in_copy`].
 #[derive(Debug, Default)]
 pub(super) struct ConditionCache {
     /// Held during a look, so that the next one can use its result.
@@ -57,10 +59,54 @@ impl Log {
         let (start, read) =
             (offsets.start, |from| self.read(from, QUICK_BYTES, ReadBound::LogEnd, true).ok());
         let (found, reached) = self.walk(epoch, offsets, read);
-        if start < reached {
-            *self.condition_cache.empty.lock() = Some((epoch, start..reached));
-        }
+        self.note_empty(epoch, start..reached);
         found
+    }
+
+    /// Skips the markers and aborted batches from `from` on, in a copy of batches that have left this log.
+    /// Returns the offset after them. A later `look` skips them too.
+    pub fn skip_in_copy(
+        &self,
+        epoch: LeaderEpoch,
+        from: Offset,
+        batches: &[u8],
+        aborted: Vec<AbortedTransaction>,
+    ) -> Offset {
+        let aborted = Aborted::new(aborted);
+        let mut reached = from;
+        for header in BatchIter::new(batches).map_while(Result::ok).map(|batch| batch.header) {
+            let is_ignored = header.attributes.is_control() || aborted.contains(&header);
+            if header.base_offset > reached || !is_ignored {
+                break;
+            }
+            reached = header.next_offset();
+        }
+        self.note_empty(epoch, from..reached);
+        reached
+    }
+
+    /// The first offset from `from` on that is not known to be without a record.
+    pub fn skip_known_empty(&self, epoch: LeaderEpoch, from: Offset) -> Offset {
+        match &*self.condition_cache.empty.lock() {
+            Some((of, empty)) if *of == epoch && empty.contains(&from) => empty.end,
+            _ => from,
+        }
+    }
+
+    /// Remembers offsets without a record. They extend the known range if they touch it, and else replace it.
+    fn note_empty(&self, epoch: LeaderEpoch, mut offsets: Range<Offset>) {
+        if offsets.is_empty() {
+            return;
+        }
+        let mut known = self.condition_cache.empty.lock();
+        if let Some((of, empty)) = &*known
+            && *of == epoch
+            && empty.start <= offsets.end
+            && offsets.start <= empty.end
+        {
+            offsets = empty.start.min(offsets.start)..empty.end.max(offsets.end);
+        }
+        *known = Some((epoch, offsets));
     }
 
     /// Also returns the offset up to which there is no record.
@@ -70,10 +116,7 @@ impl Log {
         Range { start: mut from, end }: Range<Offset>,
         mut read: impl FnMut(Offset) -> Option<LogRead>,
     ) -> (Option<Found>, Offset) {
-        let known = self.condition_cache.empty.lock().clone();
-        if let Some((_, empty)) = known.filter(|(of, empty)| *of == epoch && empty.contains(&from)) {
-            from = empty.end;
-        }
+        from = self.skip_known_empty(epoch, from);
         // Taken first, because a transaction may be aborted during the walk.
         let (stable, mut aborted) = (self.last_stable_offset(), AbortedWalk::default());
         while from < end {
