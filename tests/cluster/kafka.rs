@@ -10,7 +10,7 @@ mod topics;
 mod transactions;
 mod versions;
 
-use crate::harness::{Api, Dev};
+use crate::harness::{Api, Dev, empty_disks};
 use kafka_wire::ApiVersionsRequest;
 use thalweg_proto::v1;
 use thalweg_tests::kafka::KafkaConnection;
@@ -34,7 +34,9 @@ async fn address(api: &Api) -> String {
 }
 
 pub async fn connect(api: &Api) -> Kafka {
-    KafkaConnection::new(TcpStream::connect(address(api).await).await.unwrap())
+    let mut kafka = KafkaConnection::new(TcpStream::connect(address(api).await).await.unwrap());
+    kafka.before_call = empty_disks;
+    kafka
 }
 
 /// An ApiVersions that names its client, as it must from version 3 on.

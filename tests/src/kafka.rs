@@ -26,6 +26,8 @@ macro_rules! kafka_message {
 pub struct KafkaConnection<S> {
     /// The socket.
     pub stream: S,
+    /// Runs before each [`call`](Self::call).
+    pub before_call: fn(),
     sent: i32,
     received: i32,
 }
@@ -33,7 +35,7 @@ pub struct KafkaConnection<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> KafkaConnection<S> {
     /// Uses a socket that is connected.
     pub fn new(stream: S) -> KafkaConnection<S> {
-        KafkaConnection { stream, sent: 0, received: 0 }
+        KafkaConnection { stream, before_call: || (), sent: 0, received: 0 }
     }
 
     /// Sends a request, and does not wait for its response.
@@ -75,6 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> KafkaConnection<S> {
     where
         R: RequestResponsePair<Response: KafkaDecode> + KafkaEncode,
     {
+        (self.before_call)();
         self.send(version, request).await?;
         self.receive::<R>(version).await
     }

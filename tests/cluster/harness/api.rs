@@ -25,6 +25,7 @@ const MAX_ANSWER: usize = 64 << 20;
 pub fn within<F: Future>(what: &str, future: F) -> impl Future<Output = F::Output> {
     let caller = std::panic::Location::caller();
     async move {
+        super::empty_disks();
         match tokio::time::timeout(TIMEOUT, future).await {
             Ok(output) => output,
             Err(_) => panic!("{caller}: {what}: not within {TIMEOUT:?}"),

@@ -100,6 +100,7 @@ impl Cli {
 
     /// Runs the command and waits for its end.
     pub fn run(mut self) -> Output {
+        super::empty_disks();
         let shown = format!("{:?}", self.command);
         self.command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = Reaped(self.command.spawn().unwrap_or_else(|error| panic!("{shown}: {error}")));

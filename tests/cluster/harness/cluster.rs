@@ -5,6 +5,7 @@ mod state;
 
 pub use state::PartitionState;
 
+use super::all_tiered;
 use super::api::Api;
 use super::cli::Cli;
 use super::failure::{remember_reasons, repeat_reason};
@@ -134,6 +135,7 @@ impl Cluster {
             flags.extend(["--log-level".to_owned(), log_level.clone()]);
             flags
         };
+        let variables = [all_tiered::variables(home.path()), setup.variables].concat();
         let mut cluster = Cluster {
             controllers: Vec::new(),
             brokers: Vec::new(),
@@ -147,7 +149,7 @@ impl Cluster {
             endpoints: Vec::new(),
             shows_metrics: setup.metrics,
             program: setup.program,
-            variables: setup.variables,
+            variables,
             metrics: Vec::new(),
             command_variables: setup.command_variables,
         };
@@ -166,6 +168,7 @@ impl Cluster {
         rest.for_each(|(_, server)| server.spawn());
         let rest = cluster.brokers.iter_mut().chain(&mut cluster.coordinators);
         rest.for_each(|(_, server)| drop(server.await_ready()));
+        all_tiered::set_brokers(cluster.endpoints.iter().map(|(_, endpoint)| endpoint.clone()).collect());
         cluster
     }
 
@@ -404,6 +407,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        all_tiered::set_brokers(Vec::new());
         let keep = std::env::var_os("THALWEG_TEST_KEEP").is_some();
         if thread::panicking() {
             let controllers = self.controllers.iter().map(|(_, server)| server);

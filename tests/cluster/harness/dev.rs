@@ -1,5 +1,6 @@
 //! A `thalweg dev` process with its own data folder.
 
+use super::all_tiered;
 use super::cli::{Cli, program};
 use super::failure::{remember_reasons, repeat_reason};
 use super::running_command::read_lines;
@@ -211,6 +212,7 @@ impl Dev {
                 )
             }
         }
+        all_tiered::set_brokers(vec![self.addr.to_string()]);
     }
 
     fn spawn(&mut self, listen: SocketAddr, stdout: Stdio) -> &mut Option<ChildStdout> {
@@ -219,6 +221,7 @@ impl Dev {
         let stderr = OpenOptions::new().create(true).append(true).open(self.stderr_path()).unwrap();
         let mut command = program();
         command.arg("dev").arg("--data-dir").arg(&self.data_dir).args(["--listen", &listen.to_string()]);
+        command.envs(all_tiered::variables(self.home.path()));
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
         let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
@@ -228,6 +231,7 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
+        all_tiered::set_brokers(Vec::new());
         if thread::panicking() {
             eprintln!("last lines of the server's standard error:\n{}", self.stderr_tail());
             repeat_reason();

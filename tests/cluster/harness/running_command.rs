@@ -56,6 +56,7 @@ impl RunningCommand {
     }
 
     fn spawn(mut command: Command) -> RunningCommand {
+        super::empty_disks();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let stdin = child.stdin.take();
