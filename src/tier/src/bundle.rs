@@ -1,10 +1,12 @@
 //! The bundle: all that belongs to a segment besides its batches.
 //!
 //! ```text
-//!   | lists of aborted transactions | end state | index | footer: the segment's description |
+//!   | block tables, lists of aborted transactions | end state | index | footer: the segment's description |
 //! ```
 //! Each is read by itself. A reader needs the index. For committed records it also needs the list of its chunk, which
 //! has all aborted transactions that reach into the chunk. So it never looks at later segments.
+//!
+//! The places of the block tables are at the end of the index. Versions before 0.11 neither write nor read them.
 
 use crate::encoding::{Extent, decode_list, encode_list};
 use bytes::{Buf, BufMut, Bytes};
@@ -12,7 +14,7 @@ use thalweg_core::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use thalweg_log::AbortedTransaction;
 use thalweg_log::leader_epoch::EpochStart;
 
-/// Whole batches that are downloaded and checked together.
+/// Whole batches with one checksum. No download is larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Chunk {
     /// The offset after its last record.
@@ -22,6 +24,8 @@ pub struct Chunk {
     pub batches: Extent,
     /// A list with the aborted transactions that are open in it, or end there. Neighbours can share a list.
     pub aborted: Extent,
+    /// Its [`BlockTable`](crate::blocks::BlockTable). Empty if the bundle has none.
+    pub blocks: Extent,
 }
 
 /// The places of a segment's chunks and of its end state.
@@ -36,11 +40,6 @@ pub struct Index {
 const CHUNK_ENTRY_BYTES: usize = 16 + 2 * Extent::BYTES;
 
 impl Index {
-    /// The number of chunks in the index at this place. At least one.
-    pub fn count_chunks(index: Extent) -> usize {
-        (index.len as usize / CHUNK_ENTRY_BYTES).max(1)
-    }
-
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.end_state.encode(&mut out);
@@ -50,20 +49,27 @@ impl Index {
             chunk.batches.encode(out);
             chunk.aborted.encode(out);
         });
+        self.chunks.iter().for_each(|chunk| chunk.blocks.encode(&mut out));
         out
     }
 
     pub fn decode(mut bytes: Bytes) -> Option<Index> {
         let end_state = Extent::decode(&mut bytes)?;
-        let chunks = decode_list(&mut bytes, CHUNK_ENTRY_BYTES, |bytes| {
+        let mut chunks = decode_list(&mut bytes, CHUNK_ENTRY_BYTES, |bytes| {
             let (end, max_timestamp) = (Offset(bytes.get_i64()), Timestamp(bytes.get_i64()));
             Some(Chunk {
                 end,
                 max_timestamp,
                 batches: Extent::decode(bytes)?,
                 aborted: Extent::decode(bytes)?,
+                blocks: Extent::default(),
             })
         })?;
+        if !bytes.is_empty() {
+            for chunk in &mut chunks {
+                chunk.blocks = Extent::decode(&mut bytes)?;
+            }
+        }
         chunks.is_sorted_by(|a, b| a.end < b.end).then_some(Index { chunks, end_state })
     }
 }

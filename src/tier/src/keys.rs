@@ -1,9 +1,10 @@
 //! The keys of objects.
 //!
 //! ```text
+//!   OWNER/checkpoints/NUMBER-OFFSETS_TOPIC_ID-RECOVERY-ATTEMPT-whole or -partial
 //!   OWNER/histories/LEADERSHIP-RECOVERY
 //!   OWNER/schemas/TIME-TOPIC_ID-CHECKSUM
-//!   OWNER/TOPIC_ID/topic
+//!   OWNER/TOPIC_ID/topic and initial-offsets
 //!   OWNER/TOPIC_ID/PARTITION/BASE_OFFSET-LEADER_EPOCH-ATTEMPT.log and .bundle
 //!   OWNER/TOPIC_ID/PARTITION/NUMBER-LEADER_EPOCH-ATTEMPT.manifest and .PLACE.page
 //! ```
@@ -17,7 +18,7 @@ use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
 const MAX_FOLDER_LEN: usize = 1024;
 
 /// The prefix of one partition's objects. A topic that is created again has another id, and so other folders.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Folder(Arc<Path>);
 
 impl Folder {
@@ -84,7 +85,7 @@ impl Folder {
 }
 
 /// Names one upload of a segment.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentId {
     /// The folder. In a restored topic, it can be that of another cluster.
     pub folder: Folder,

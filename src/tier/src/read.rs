@@ -1,19 +1,34 @@
 //! [`TierReader`]: reads uploaded records by offset and by time.
+//!
+//! ```text
+//!   manifest ─► segment ─► index ─► chunk ─► block table ─► span: the blocks of one download
+//! ```
 
-use crate::bundle::{Chunk, Index, decode_aborted};
-use crate::cache::Cache;
+mod ahead;
+mod bundles;
+mod runs;
+mod spans;
+
+use crate::blocks::{BLOCK_BYTES, BlockTable};
+use crate::bundle::{Chunk, decode_aborted};
+use crate::cache::{Cache, Download, Key, Load};
 use crate::encoding::Extent;
 use crate::{EndState, Manifest, Segment, TierError};
+use bundles::Bundles;
 use bytes::Bytes;
+use futures_util::{FutureExt, TryFutureExt, try_join};
 use object_store::ObjectStore;
+use object_store::path::Path;
+use parking_lot::{Mutex, MutexGuard};
+use runs::Runs;
+use spans::{Place, Span};
 use std::sync::Arc;
 use thalweg_core::batch::{BatchError, BatchIter};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::AbortedTransaction;
 use thalweg_runtime::blocking;
+use tokio::time::Instant;
 
-/// How many chunks are downloaded ahead of a reader.
-const CHUNKS_AHEAD: usize = 4;
 /// The largest size to which a stored batch may decompress, as in a local log.
 const MAX_INFLATED_BYTES: usize = 256 << 20;
 
@@ -49,85 +64,71 @@ pub struct TierRead {
 /// The reads of all partitions of a broker. Cheap to clone.
 #[derive(Clone)]
 pub struct TierReader {
-    chunks: Arc<Cache>,
-    /// Indexes have their own memory, so that a chunk does not push out the index that leads to it.
-    bundles: Arc<Cache>,
+    store: Arc<dyn ObjectStore>,
+    records: Arc<Cache<Span>>,
+    /// The bytes that all partitions can have in the cache together without evicting each other.
+    shared_bytes: usize,
+    bundles: Bundles,
+    runs: Arc<Mutex<Runs>>,
 }
 
 impl TierReader {
-    /// Reads from this store, whose requests must have a time limit. Running downloads and what is kept of them have at
-    /// most `memory_bytes`, or one chunk and one range of a bundle.
+    /// Reads from this store, whose requests must have a time limit. Running downloads and what is kept of
+    /// them have at most `memory_bytes`, or one chunk and one range of a bundle.
     pub fn new(store: Arc<dyn ObjectStore>, memory_bytes: usize) -> TierReader {
         let of_bundles = memory_bytes / 4;
+        let of_records = memory_bytes - of_bundles;
         TierReader {
-            chunks: Cache::new(Arc::clone(&store), memory_bytes - of_bundles),
-            bundles: Cache::new(store, of_bundles),
+            records: Cache::new(of_records),
+            // Half of the cache can be protected, and a reader can be at the border of two spans.
+            shared_bytes: of_records / 4,
+            bundles: Bundles::new(Arc::clone(&store), of_bundles),
+            runs: Arc::default(),
+            store,
         }
     }
 
-    /// The bytes of running downloads and kept chunks.
+    /// The bytes of running and kept downloads.
     pub fn memory_bytes(&self) -> usize {
-        self.chunks.bytes() + self.bundles.bytes()
+        self.records.bytes() + self.bundles.memory_bytes()
     }
 
-    /// Reads batches of one chunk. If the future is dropped, the download goes on for the next call.
+    /// Whether the records at an offset are in memory or on their way.
+    pub fn has(&self, manifest: &Manifest, offset: Offset) -> bool {
+        let segment = manifest.segments_from(offset).first();
+        segment.is_some_and(|segment| self.records.span_at(&segment.id, offset).is_some())
+    }
+
+    /// Reads batches of one download, which can be fewer than wanted. If the future is dropped, the download
+    /// goes on for the next call.
     pub async fn read(&self, manifest: &Manifest, wanted: Read) -> Result<TierRead, TierError> {
-        let (from, start, end) = (wanted.from, manifest.start(), manifest.end());
-        let Some((segment, later)) = manifest.segments_from(from).split_first().filter(|_| from >= start)
-        else {
-            return Err(TierError::OutOfRange { requested: from, start, end });
-        };
-        let index = self.index(segment).await?;
-        let at = index.chunks.partition_point(|chunk| chunk.end <= from);
-        let chunk = index.chunks.get(at).ok_or_else(|| TierError::Damaged(segment.id.bundle_key()))?;
-        let aborted = async {
-            match wanted.needs_aborted {
-                true => self.in_bundle(segment, chunk.aborted, decode_aborted).await,
-                false => Ok(Vec::new()),
-            }
-        };
-        // A reader that arrives at the first record of a chunk probably reads in order.
-        let is_in_order =
-            from == at.checked_sub(1).map_or(segment.id.base, |before| index.chunks[before].end);
-        let ahead = async {
-            if is_in_order {
-                self.read_ahead(segment, &index.chunks[at + 1..], later, wanted.needs_aborted);
-            }
-            Ok(())
-        };
-        let (batches, mut aborted, ()) =
-            futures_util::try_join!(self.batches(segment, chunk), aborted, ahead)?;
+        let place = self.find(manifest, wanted.from).await?;
+        let (span, mut aborted) =
+            try_join!(self.plan(manifest, &place, wanted), self.aborted(&place, wanted))?;
+        let batches = self.request(&span, place.chunk)?.take().await?;
         let mut read =
-            select(&batches, chunk.end, wanted).map_err(|_| TierError::Damaged(segment.id.log_key()))?;
+            select(&batches, span.end, wanted).map_err(|_| TierError::Damaged(span.segment.log_key()))?;
+        if read.next_offset >= span.end {
+            self.records.end_protection(&span);
+        }
+        self.runs().note_read(
+            manifest.folder(),
+            wanted.from..read.next_offset,
+            read.data.len(),
+            Instant::now(),
+        );
         aborted.retain(|one| {
-            !read.data.is_empty() && one.last_offset >= from && one.first_offset < read.next_offset
+            !read.data.is_empty() && one.last_offset >= wanted.from && one.first_offset < read.next_offset
         });
         read.aborted = aborted;
         Ok(read)
     }
 
-    /// Begins the downloads of the next chunks: first `rest` of this segment, then those of the `later` ones.
-    fn read_ahead(&self, segment: &Segment, rest: &[Chunk], later: &[Segment], needs_aborted: bool) {
-        let mut chunks = Vec::from_iter(rest.iter().take(2 * CHUNKS_AHEAD).map(|chunk| (segment, *chunk)));
-        // The indexes are wanted twice as far ahead, so that they are there when their chunks are due.
-        let (mut covered, mut are_known) = (chunks.len(), true);
-        for segment in later {
-            if covered >= 2 * CHUNKS_AHEAD {
-                break;
-            }
-            covered += Index::count_chunks(segment.index);
-            let index =
-                self.bundles.read_ahead(&(segment.id.bundle_key(), segment.index)).and_then(Index::decode);
-            are_known &= index.is_some();
-            let known = index.filter(|_| are_known).into_iter().flat_map(|index| index.chunks);
-            chunks.extend(known.map(|chunk| (segment, chunk)));
-        }
-        for (segment, chunk) in chunks.into_iter().take(CHUNKS_AHEAD) {
-            self.chunks.read_ahead(&(segment.id.log_key(), chunk.batches));
-            if needs_aborted {
-                self.bundles.read_ahead(&(segment.id.bundle_key(), chunk.aborted));
-            }
-        }
+    /// Downloads all that [`read`](Self::read) needs, and keeps it for a moment.
+    pub async fn prepare(&self, manifest: &Manifest, wanted: Read) -> Result<(), TierError> {
+        let place = self.find(manifest, wanted.from).await?;
+        let (span, _) = try_join!(self.plan(manifest, &place, wanted), self.aborted(&place, wanted))?;
+        self.request(&span, place.chunk)?.wait().await
     }
 
     /// The first record, by offset, with a timestamp at or after `at`.
@@ -138,13 +139,21 @@ impl TierReader {
     ) -> Result<Option<(Offset, Timestamp)>, TierError> {
         let start = manifest.start();
         for segment in manifest.segments().iter().filter(|segment| segment.max_timestamp >= at) {
-            let index = self.index(segment).await?;
+            let index = self.bundles.index(segment).await?;
+            let damaged = || TierError::Damaged(segment.id.log_key());
             for chunk in index.chunks.iter().filter(|chunk| chunk.max_timestamp >= at && chunk.end > start) {
-                let batches = self.batches(segment, chunk).await?;
-                let found = blocking::run(move || first_record(&batches, start, at)).await;
-                let found = found.map_err(|error| TierError::Unavailable(error.to_string()))?;
-                if let Some(found) = found.map_err(|_| TierError::Damaged(segment.id.log_key()))? {
-                    return Ok(Some(found));
+                let table = self.bundles.table(&segment.id, chunk).await?;
+                let mut offsets = table.offsets_since(at);
+                offsets.retain(|offset| *offset >= start);
+                for offset in offsets {
+                    let place =
+                        Place::find(&segment.id, &index, offset).filter(|place| place.chunk == *chunk);
+                    let batches = self.block(&place.ok_or_else(damaged)?, &table).await?;
+                    let found = blocking::run(move || first_record(&batches, start, at)).await;
+                    let found = found.map_err(|error| TierError::Unavailable(error.to_string()))?;
+                    if let Some(found) = found.map_err(|_| damaged())? {
+                        return Ok(Some(found));
+                    }
                 }
             }
         }
@@ -153,48 +162,114 @@ impl TierReader {
 
     /// The state with which a new replica begins its log at the end of this segment.
     pub async fn end_state(&self, segment: &Segment) -> Result<EndState, TierError> {
-        self.in_bundle(segment, self.index(segment).await?.end_state, EndState::decode).await
+        let extent = self.bundles.index(segment).await?.end_state;
+        self.bundles.get(&segment.id, extent, EndState::decode).await
     }
 
-    async fn index(&self, segment: &Segment) -> Result<Index, TierError> {
-        self.in_bundle(segment, segment.index, Index::decode).await
+    async fn find<'a>(&self, manifest: &'a Manifest, offset: Offset) -> Result<Place<'a>, TierError> {
+        let start = manifest.start();
+        let segment = match manifest.segments_from(offset).first() {
+            Some(segment) if offset >= start => segment,
+            _ => return Err(TierError::OutOfRange { requested: offset, start, end: manifest.end() }),
+        };
+        let index = self.bundles.index(segment).await?;
+        Place::find(&segment.id, &index, offset).ok_or_else(|| TierError::Damaged(segment.id.bundle_key()))
     }
 
-    async fn batches(&self, segment: &Segment, chunk: &Chunk) -> Result<Bytes, TierError> {
-        self.chunks.get(&(segment.id.log_key(), chunk.batches)).await
+    /// The span for a read: one that the cache has, or else the one to download.
+    async fn plan(&self, manifest: &Manifest, place: &Place<'_>, wanted: Read) -> Result<Span, TierError> {
+        let cached = || self.records.span_at(place.segment, place.offset);
+        if let Some(span) = cached() {
+            return Ok(span);
+        }
+        let end = self.records.end_of_gap(place).min(wanted.end);
+        if let Some(span) = place.whole_chunk(end, self.download_bytes(manifest, place, wanted)) {
+            return Ok(span);
+        }
+        let table = self.bundles.table(place.segment, &place.chunk).await?;
+        // Other readers may have begun downloads meanwhile.
+        Ok(cached().unwrap_or_else(|| place.span(&table, end, self.download_bytes(manifest, place, wanted))))
     }
 
-    async fn in_bundle<T>(
-        &self,
-        segment: &Segment,
-        extent: Extent,
-        decode: fn(Bytes) -> Option<T>,
-    ) -> Result<T, TierError> {
-        let range = (segment.id.bundle_key(), extent);
-        decode(self.bundles.get(&range).await?).ok_or(TierError::Damaged(range.0))
+    /// How much to download for a read. The size grows while the reader goes on in order, to save requests.
+    /// If a part might be evicted unused, the size is limited to the partition's share of the cache.
+    fn download_bytes(&self, manifest: &Manifest, place: &Place<'_>, wanted: Read) -> usize {
+        let mut runs = self.runs();
+        let is_trusted = runs.note_miss(manifest.folder(), wanted.from);
+        let read_bytes = runs.bytes_before(manifest.folder(), wanted.from);
+        let share = self.shared_bytes / runs.partition_count().max(1);
+        drop(runs);
+        let bytes = wanted.max_bytes.max(read_bytes / 2).min(place.chunk.batches.len as usize);
+        if is_trusted && self.records.can_protect(bytes) { bytes } else { bytes.min(share) }
+    }
+
+    /// Batches among which are those of the block at this place.
+    async fn block(&self, place: &Place<'_>, table: &BlockTable) -> Result<Bytes, TierError> {
+        let block = place.span(table, place.offset, 0);
+        let cached = self.records.span_at(place.segment, block.start).filter(|span| span.end >= block.end);
+        self.request(&cached.unwrap_or(block), place.chunk)?.take().await
+    }
+
+    async fn aborted(&self, place: &Place<'_>, wanted: Read) -> Result<Vec<AbortedTransaction>, TierError> {
+        if !wanted.needs_aborted {
+            return Ok(Vec::new());
+        }
+        self.bundles.get(place.segment, place.chunk.aborted, decode_aborted).await
+    }
+
+    fn request(&self, span: &Span, chunk: Chunk) -> Result<Download, TierError> {
+        self.records.request(span, || self.load_span(span, chunk))
+    }
+
+    /// Downloads a span. A chunk without a block table gets one, so that it is downloaded whole only once.
+    fn load_span(&self, span: &Span, chunk: Chunk) -> Load {
+        let batches = load(&self.store, span.segment.log_key(), span.extent);
+        if chunk.blocks.len > 0 || span.extent != chunk.batches || span.bytes() <= BLOCK_BYTES {
+            return batches;
+        }
+        let bundles = self.bundles.clone();
+        let id = span.segment.clone();
+        batches.inspect_ok(move |batches| bundles.derive_table(id, &chunk, batches)).boxed()
+    }
+
+    fn runs(&self) -> MutexGuard<'_, Runs> {
+        let mut runs = self.runs.lock();
+        runs.expire(Instant::now());
+        runs
     }
 }
 
-/// Takes the wanted batches from a chunk that ends at `end`.
-fn select(chunk: &Bytes, end: Offset, wanted: Read) -> Result<TierRead, BatchError> {
-    let (mut skipped, mut len, mut next_offset, mut last_epoch) = (0, 0, wanted.from, LeaderEpoch::NONE);
-    for batch in BatchIter::new(chunk) {
+/// Downloads and checks a range of an object.
+fn load(store: &Arc<dyn ObjectStore>, key: Path, extent: Extent) -> Load {
+    let store = Arc::clone(store);
+    Box::pin(async move { if extent.len == 0 { Ok(Bytes::new()) } else { extent.get(&*store, &key).await } })
+}
+
+/// Takes the wanted batches from a span that ends at `end`.
+fn select(span: &Bytes, end: Offset, wanted: Read) -> Result<TierRead, BatchError> {
+    let mut skipped = 0;
+    let mut len = 0;
+    let mut next_offset = wanted.from;
+    let mut last_epoch = LeaderEpoch::NONE;
+    for batch in BatchIter::new(span) {
         let header = batch?.header;
         if header.next_offset() <= wanted.from {
             skipped += header.size();
-        } else if header.next_offset() > wanted.end {
-            break;
-        } else if len + header.size() <= wanted.max_bytes || (len == 0 && wanted.whole_first) {
-            (len, next_offset, last_epoch) = (len + header.size(), header.next_offset(), header.leader_epoch);
-        } else {
+            continue;
+        }
+        let fits = len + header.size() <= wanted.max_bytes || (len == 0 && wanted.whole_first);
+        if !fits || header.next_offset() > wanted.end {
             break;
         }
+        len += header.size();
+        next_offset = header.next_offset();
+        last_epoch = header.leader_epoch;
     }
     let range = skipped..skipped + len;
     // A compacted log can lack the last offsets of a chunk.
-    let next_offset = if range.end == chunk.len() { end.min(wanted.end) } else { next_offset };
-    // A slice keeps the whole chunk in memory, also after the cache has dropped it.
-    let data = if len < chunk.len() / 2 { Bytes::copy_from_slice(&chunk[range]) } else { chunk.slice(range) };
+    let next_offset = if range.end == span.len() { end.min(wanted.end) } else { next_offset };
+    // A slice keeps the whole span in memory, also after the cache has evicted it.
+    let data = if len < span.len() / 2 { Bytes::copy_from_slice(&span[range]) } else { span.slice(range) };
     Ok(TierRead { data, next_offset, last_epoch, aborted: Vec::new() })
 }
 

@@ -1,5 +1,6 @@
 //! Copies a range of a log to the store.
 
+use crate::blocks::BlockTable;
 use crate::bundle::{Chunk, Index, encode_aborted};
 use crate::object_writer::ObjectWriter;
 use crate::{EndState, Segment, SegmentId, TierError};
@@ -44,17 +45,20 @@ pub async fn upload<E: Into<TierError>, F: Future<Output = Result<LogRead, E>>>(
             let checked = check(&found, at..end, at == id.base);
             let (len, next, max_timestamp) = checked.map_err(|reason| TierError::Source { at, reason })?;
             let batches = log.append(found.data.slice(..len)).await?.ok_or_else(|| too_large(at))?;
-            unlisted.push((next, max_timestamp, batches));
+            let table = BlockTable::of(&found.data[..len], next).encode();
+            let blocks = bundle.append(table).await?.ok_or_else(|| too_large(at))?;
+            unlisted.push((next, max_timestamp, batches, blocks));
             aborted.extend(found.aborted.iter().map(|one| ((one.producer_id, one.first_offset), *one)));
             at = next;
             if aborted.len() >= LIST_ENTRIES || at == end {
                 let list = encode_aborted(&Vec::from_iter(std::mem::take(&mut aborted).into_values()));
                 let aborted = bundle.append(list.into()).await?.ok_or_else(|| too_large(at))?;
-                chunks.extend(unlisted.drain(..).map(|(end, max_timestamp, batches)| Chunk {
+                chunks.extend(unlisted.drain(..).map(|(end, max_timestamp, batches, blocks)| Chunk {
                     end,
                     max_timestamp,
                     batches,
                     aborted,
+                    blocks,
                 }));
             }
         }

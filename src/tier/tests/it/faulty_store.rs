@@ -13,6 +13,7 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub struct Requests {
     pub count: usize,
+    pub downloaded_bytes: u64,
     /// The request with this number takes effect, and then fails.
     pub failing: Option<usize>,
     pub delay: Duration,
@@ -69,7 +70,9 @@ impl ObjectStore for FaultyStore {
     }
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
-        self.send(self.objects.get_opts(key, options)).await
+        let found = self.send(self.objects.get_opts(key, options)).await?;
+        self.requests().downloaded_bytes += found.range.end - found.range.start;
+        Ok(found)
     }
 
     fn delete_stream(&self, keys: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {

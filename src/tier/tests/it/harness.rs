@@ -155,6 +155,7 @@ pub async fn read_all(
         assert!(read.next_offset > from);
         all.extend_from_slice(&read.data);
         from = read.next_offset;
+        tier.read_ahead(manifest, from..manifest.end(), true);
     }
     Ok(all)
 }
