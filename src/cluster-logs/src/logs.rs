@@ -220,7 +220,8 @@ pub enum ReadSource {
     /// An in-sync replica on this broker, or else one in its rack, or else the leader.
     Nearest,
     /// Only this broker, as the leader: otherwise the result is `NOT_LEADER` or `LEADER_NOT_AVAILABLE`. This
-    /// is for readers that track every offset, so markers and aborted records end the wait too.
+    /// is for readers that track every offset, so markers and aborted records end the wait too. A read of
+    /// 0 bytes returns no batch: it only checks that the log has the position.
     LocalLeader,
 }
 
@@ -261,6 +262,8 @@ pub struct ReadBatches {
     pub next_offset: Offset,
     /// The [`last_epoch`](ReadPosition::last_epoch) of the next read.
     pub last_epoch: Option<LeaderEpoch>,
+    /// The gaps before `next_offset` whose records the object store has lost.
+    pub lost: Vec<thalweg_proto::v1::SkippedRecords>,
     /// The start and the ends of the log.
     pub ends: Ends,
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_core::access::Reader;
 use thalweg_core::group::GroupId;
 use thalweg_core::queue::{CopyOrder, Order, ScanOrder, ScanResult};
-use thalweg_core::{PartitionId, TopicPartition};
+use thalweg_core::{ErrorCode, PartitionId, TopicPartition};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::queue_log_service_client::QueueLogServiceClient;
@@ -26,6 +26,8 @@ const SCAN_WAIT: Duration = Duration::from_secs(50);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failure, and between scans that may not wait. New metadata ends it.
 const PAUSE: Duration = Duration::from_millis(500);
+/// The beginning of the reason why an order has failed, if the leader's error is `STORAGE_ERROR`.
+pub const STORAGE_ERROR: &str = "storage error: ";
 
 /// Carries out one order.
 pub async fn carry_out(node: Arc<Node>, shard: PartitionId, QueueOrder { group, order, owner }: QueueOrder) {
@@ -107,6 +109,7 @@ async fn ask_leader<R, T>(
     };
     let answer = answer.map_err(|_| format!("broker {} does not answer", leader.id))?;
     answer.map(Response::into_inner).map_err(|status| match ApiError::from_status(&status) {
+        Some(error) if error.code == ErrorCode::StorageError => format!("{STORAGE_ERROR}{}", error.message),
         Some(error) => error.message,
         None => format!("broker {}: {}", leader.id, status.message()),
     })

@@ -1,6 +1,7 @@
 //! `thalweg topic copy`: copies records to another topic, also to another cluster.
 
 use crate::consume::{CHECK_INTERVAL, Ends, print_changes};
+use crate::stalls::FailureWarning;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -135,6 +136,7 @@ async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(
         false => Some(Ends::of(source, &mut reader, std::slice::from_ref(&args.from), isolation).await?),
     };
     let mut scratch = Vec::new();
+    let mut warning = FailureWarning::default();
     while ends.as_ref().is_none_or(|ends| !ends.are_reached()) {
         let chunk = tokio::time::timeout(CHECK_INTERVAL, reader.next()).await;
         let changes = reader.take_changes();
@@ -142,6 +144,7 @@ async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(
             ends.follow(&reader, &changes);
         }
         print_changes(changes);
+        warning.update(reader.last_failure());
         let Ok(chunk) = chunk else { continue };
         let chunk = chunk.map_err(CliError::failed)?;
         copy.chunk(&chunk, &mut scratch).await?;

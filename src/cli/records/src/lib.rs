@@ -9,6 +9,7 @@ mod lines;
 mod log;
 mod produce;
 mod queue;
+mod stalls;
 
 pub use log::run as log;
 

@@ -147,6 +147,10 @@ impl Run<'_> {
             Ok(Some(Event::Settled(settled))) => self.answered(settled)?,
             Ok(Some(Event::Started(_))) => {}
             Err(error) if !error.retriable() => return Err(error),
+            Err(error) if error.code() == Some(thalweg_core::ErrorCode::StorageError) => {
+                tracing::warn!(%error, "records of a queue cannot be read; retrying");
+                self.link = None;
+            }
             Ok(None) | Err(_) => self.link = None,
         }
         self.failures = if self.link.is_some() { 0 } else { self.failures.max(1) };

@@ -73,6 +73,8 @@ struct Assignment {
     failure: Option<Arc<str>>,
     /// Until this time the last failure counts although the stream is open.
     doubt_until: Option<Instant>,
+    /// Whether the broker could not read the records at `next`. The failure then counts until they arrive.
+    is_unreadable: bool,
     /// Whether the endpoint was chosen as a follower.
     is_at_follower: bool,
     /// Until this time the partition is read from its leader, because a follower has not served it.
@@ -147,6 +149,7 @@ impl Assignments {
             failing_since: None,
             failure: None,
             doubt_until: None,
+            is_unreadable: false,
             is_at_follower: false,
             at_leader_until: None,
         };
@@ -237,12 +240,15 @@ impl Assignments {
     }
 
     /// The first partition by name that should be read but is not, and the reason. `open` tells whether the
-    /// stream to an endpoint is open. A partition with an open stream counts as read, even without data.
+    /// stream to an endpoint is open. A partition with an open stream counts as read, even without data,
+    /// unless its broker has reported a storage error.
     pub(super) fn failure(&self, open: impl Fn(&Arc<str>) -> bool) -> Option<(&Key, &str)> {
         let down = self.partitions.iter().filter(|(_, assignment)| match &assignment.stage {
             Stage::Searching(_) => true,
             Stage::Reading(endpoint) => {
-                !open(endpoint) || assignment.doubt_until.is_some_and(|until| Instant::now() < until)
+                assignment.is_unreadable
+                    || !open(endpoint)
+                    || assignment.doubt_until.is_some_and(|until| Instant::now() < until)
             }
             Stage::Parked => false,
         });
@@ -311,6 +317,7 @@ impl Assignments {
             && (is_recreated || matches!(mode, SearchMode::Reset(_)))
         {
             (assignment.next, assignment.epoch) = (offset, LeaderEpoch::NONE);
+            assignment.is_unreadable = false;
         }
         assignment.topic = place.topic;
         self.last_tag += 1;
@@ -353,7 +360,13 @@ impl Assignments {
             return Accepted::Nothing;
         }
         if let Some(error) = &data.error {
-            return Accepted::Refused(key, ApiError::from_proto(error));
+            let error = ApiError::from_proto(error);
+            if error.code == ErrorCode::StorageError
+                && !std::mem::replace(&mut assignment.is_unreadable, true)
+            {
+                tracing::warn!(topic = %key.0, partition = %key.1, %error, "records cannot be read; retrying");
+            }
+            return Accepted::Refused(key, error);
         }
         // An older broker that forwards skips deleted records by itself. The leader would refuse the offset.
         if let Some(skipped) = &data.skipped {
@@ -390,6 +403,7 @@ impl Assignments {
         assignment.next = next;
         assignment.epoch = data.last_leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
         assignment.failing_since = None;
+        assignment.is_unreadable = false;
         assignment.failure = None;
         if next == wanted {
             return Accepted::Nothing;

@@ -309,8 +309,10 @@ impl PartitionReader {
     }
 
     /// Explains why an assigned partition cannot be read at the moment, for example because its broker is
-    /// down or it has no leader. `None` while every stream is open, even if no data arrives. The state
-    /// changes only during [`next`](Self::next), so call this after waiting there.
+    /// down, it has no leader, or the object store fails. `None` while every stream is open and without an
+    /// error, even if no data arrives.
+    ///
+    /// The state changes only during [`next`](Self::next), so call this after waiting there.
     pub fn last_failure(&self) -> Option<String> {
         let open = |endpoint: &Arc<str>| self.links.get(endpoint).is_some_and(Link::is_open);
         let ((topic, partition), why) = self.assignments.failure(open)?;
@@ -380,6 +382,9 @@ impl PartitionReader {
                 match event {
                     Ok(data) => {
                         let taken = self.assignments.accept(&data, self.config.check_crcs);
+                        if matches!(taken, Accepted::Chunk(_) | Accepted::Moved(_)) {
+                            self.changes.note_lost(&data.lost);
+                        }
                         match taken {
                             Accepted::Chunk(chunk) => {
                                 self.backoff.reset();

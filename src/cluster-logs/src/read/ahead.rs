@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
-use thalweg_partition::read::{Batches, Read, ReadLimits, read};
+use thalweg_partition::read::{Batches, Read, ReadLimits, is_local, read};
 use thalweg_partition::replicas::Partition;
 use thalweg_runtime::byte_budget::Charge;
 use tokio::sync::Notify;
@@ -89,6 +89,10 @@ impl ReadAhead {
         for (at, max_bytes) in planned {
             if local.answers.used() > local.config.limits.fetch_answers_bytes / 4 {
                 return;
+            }
+            // Downloads from the object store are left to the reader, which gives its partitions turns.
+            if !is_local(&at.partition, at.offset) {
+                continue;
             }
             let limits = ReadLimits { max_bytes, whole_first: false };
             let turn = || local.room_for_disk_read(max_bytes);

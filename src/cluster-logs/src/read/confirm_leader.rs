@@ -47,6 +47,11 @@ impl Refusal {
         !matches!(self.error.code, ErrorCode::StorageError | ErrorCode::OffsetOutOfRange)
     }
 
+    /// Whether the disk or the object store has failed.
+    pub fn is_about_storage(&self) -> bool {
+        self.error.code == ErrorCode::StorageError
+    }
+
     /// The error for a caller that waits at most until `deadline`. Ends at once unless the offset is beyond
     /// the end.
     pub async fn confirmed(self, local: Arc<LocalBroker>, deadline: Option<Instant>) -> ApiError {

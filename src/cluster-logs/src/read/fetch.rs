@@ -33,12 +33,13 @@ pub async fn fetch(
     fetch_with(local, request, deadline, false).await
 }
 
-/// Like [`fetch`]. With `ends_at_any_offset`, markers and aborted records end the wait too.
+/// Like [`fetch`]. With `tracks_offsets`, markers and aborted records end the wait too, and a request for
+/// 0 bytes only checks its offsets.
 pub async fn fetch_with(
     local: &Arc<LocalBroker>,
     request: v1::FetchRequest,
     deadline: Option<Instant>,
-    ends_at_any_offset: bool,
+    tracks_offsets: bool,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
     let options = FetchOptions::of(local, &request)?;
     let mut partitions = Vec::new();
@@ -74,7 +75,8 @@ pub async fn fetch_with(
         deadline,
         patience: DISK_PATIENCE,
         fills: true,
-        ends_at_any_offset,
+        ends_at_any_offset: tracks_offsets,
+        whole_first: max_bytes > 0 || !tracks_offsets,
     };
     let Polled { partitions: mut found, held, is_out_of_memory } =
         long_poll(&mut reader, poll_options, limit).await;
@@ -90,6 +92,7 @@ pub async fn fetch_with(
     let mut scratch = Vec::new();
     for Found { key, from, result } in found {
         let one = reader.value(key);
+        let partition = reader.partition(key);
         let max_bytes = limit(one).min(left);
         let has_room = max_bytes > 0 || partitions.is_empty();
         if result.as_ref().is_ok_and(|batches| batches.next_offset == from || !has_room) {
@@ -97,7 +100,9 @@ pub async fn fetch_with(
         }
         let amount = Amount { max_bytes: max_bytes.max(1), max_records: u64::MAX, until: None };
         partitions.push(
-            match result.and_then(|read| Chunk::of(read, from, &options.read, amount, &mut scratch)) {
+            match result
+                .and_then(|read| Chunk::of(partition, read, from, &options.read, amount, &mut scratch))
+            {
                 Ok(chunk) => {
                     left = left.saturating_sub(chunk.bytes);
                     chunk.into_proto(&one.topic, one.partition, 0)

@@ -14,12 +14,14 @@ use tokio::time::{Instant, sleep_until};
 
 /// The [`PollOptions::patience`] of a call whose unfinished reads are given up with its answer.
 pub const DISK_PATIENCE: Duration = Duration::from_millis(250);
+/// How long a storage error waits for records of other partitions. Some clients fetch again without a pause.
+const STORAGE_ERROR_WAIT: Duration = Duration::from_millis(500);
 
 /// How much to read, and how long to wait for it.
 #[derive(Debug, Clone, Copy)]
 pub struct PollOptions {
     pub min_bytes: usize,
-    /// The most bytes of all partitions. The first batch may be larger.
+    /// The most bytes of all partitions.
     pub max_bytes: usize,
     /// The end of the wait for `min_bytes`.
     pub until: Instant,
@@ -33,6 +35,8 @@ pub struct PollOptions {
     pub fills: bool,
     /// Whether the wait also ends when a partition has only markers or aborted records.
     pub ends_at_any_offset: bool,
+    /// Whether the first batch is returned even if it is larger than `max_bytes`.
+    pub whole_first: bool,
 }
 
 /// The result for one partition.
@@ -91,14 +95,16 @@ pub async fn long_poll<T>(
             |found: &Found<Refusal>| found.result.as_ref().is_ok_and(|read| read.next_offset != found.from);
         let is_over = answer.is_enough()
             || (options.ends_at_any_offset && answer.partitions.iter().any(has_advanced))
-            || Instant::now() >= options.until;
+            || Instant::now() >= answer.options.until;
         // An answer is not empty only because the disk is slow.
-        let needs_disk = reader.is_reading() && answer.held.bytes() == 0 && !answer.has_error;
+        let is_empty = answer.held.bytes() == 0 && !answer.has_error && !answer.has_storage_error;
+        let needs_disk = reader.is_reading() && is_empty;
         if is_over && patience.is_none() && !needs_disk {
             break;
         }
+        let until = answer.options.until;
         let timer = async {
-            match patience.or((!is_over).then_some(options.until)).into_iter().chain(options.deadline).min() {
+            match patience.or((!is_over).then_some(until)).into_iter().chain(options.deadline).min() {
                 Some(at) => sleep_until(at).await,
                 None => std::future::pending().await,
             }
@@ -151,7 +157,9 @@ struct Answer {
     open: usize,
     held: Charge,
     has_records: bool,
+    /// Whether a partition has an error that ends the wait.
     has_error: bool,
+    has_storage_error: bool,
     /// Whether a limit has kept data out of the answer.
     is_cut: bool,
     is_out_of_memory: bool,
@@ -167,6 +175,7 @@ impl Answer {
             held,
             has_records: false,
             has_error: false,
+            has_storage_error: false,
             is_cut: false,
             is_out_of_memory: false,
         }
@@ -193,7 +202,7 @@ impl Answer {
         let own = found.and_then(|found| found.as_ref().ok()).map_or(0, Batches::bytes);
         ReadLimits {
             max_bytes: max_bytes.saturating_sub(own).min(self.left()),
-            whole_first: !self.has_records,
+            whole_first: self.options.whole_first && !self.has_records,
         }
     }
 
@@ -227,7 +236,11 @@ impl Answer {
                 return false;
             }
             (Err(refusal), _) => {
-                self.has_error = true;
+                if !refusal.is_about_storage() {
+                    self.has_error = true;
+                } else if !std::mem::replace(&mut self.has_storage_error, true) {
+                    self.options.until = Instant::now() + STORAGE_ERROR_WAIT;
+                }
                 self.put(key, from, Err(refusal));
                 return false;
             }
@@ -253,7 +266,8 @@ impl Answer {
         // A read stops at the end of a segment.
         let wants_more = match (self.options.fills, bytes) {
             (true, 0) => !self.is_enough() && Instant::now() < self.options.until,
-            (true, _) => true,
+            // The answer would leave before the download has ended.
+            (true, _) => !(self.is_enough() && reader.needs_download(key)),
             (false, _) => bytes > 0 && self.held.bytes() < self.options.min_bytes,
         };
         let goes_on = had_no_room || (may_go_on && wants_more);

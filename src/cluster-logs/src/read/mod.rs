@@ -16,9 +16,11 @@ pub mod fetch;
 pub mod fetch_stream;
 pub mod list_offsets;
 mod long_poll;
+pub mod lost;
 pub mod nearby;
 mod reader;
 mod session;
+mod store_turns;
 pub mod stored;
 pub mod tail;
 
@@ -27,6 +29,7 @@ use thalweg_core::stored_read::Ends;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::read::Batches;
+use thalweg_partition::replicas::Partition;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
 
@@ -119,12 +122,15 @@ pub struct Chunk {
     pub ends: Ends,
     /// The leader epoch of the last batch.
     pub last_epoch: LeaderEpoch,
+    /// The gaps in the data whose records the object store has lost.
+    pub lost: Vec<v1::SkippedRecords>,
 }
 
 impl Chunk {
     /// Converts batches that were read at `from` to the caller's format. `scratch` holds decompressed
     /// batches.
     fn of(
+        partition: &Partition,
         mut batches: Batches,
         from: Offset,
         options: &ReadOptions,
@@ -162,6 +168,7 @@ impl Chunk {
             has_more: next_offset < readable_end,
             ends,
             last_epoch,
+            lost: lost::lost_records(partition, from..next_offset),
         })
     }
 
@@ -178,6 +185,7 @@ impl Chunk {
             error: None,
             last_leader_epoch: Some(self.last_epoch.get()),
             skipped: None,
+            lost: self.lost,
             data: self.data,
         }
     }

@@ -14,8 +14,9 @@ use super::SETTLE_TIMEOUT;
 use super::ahead::{Position, ReadAhead};
 use super::confirm_leader::Refusal;
 use super::contacts::Contacts;
+use super::store_turns::StoreTurns;
 use crate::local::LocalBroker;
-use futures_util::future::{AbortHandle, Abortable, BoxFuture, OptionFuture};
+use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use std::collections::VecDeque;
@@ -25,7 +26,8 @@ use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{
-    Batches, Read, ReadLimits, divergence, is_local, read, readable_end, wait_until_settled,
+    Batches, Read, ReadLimits, divergence, is_local, read, read_ahead, readable_end, source,
+    wait_until_settled,
 };
 use thalweg_partition::replicas::{LeaderContact, Partition, Registration, Waiter};
 use thalweg_proto::ApiError;
@@ -34,8 +36,6 @@ use tokio::time::Instant;
 
 /// How many reads of one reader may use the disk at the same time.
 const DISK_READS: usize = 2;
-/// How many reads of one reader may use the object store at the same time.
-const STORE_READS: usize = 4;
 
 /// A partition and an offset, as a request names them.
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +65,7 @@ pub struct Reader<T> {
     free: Vec<Key>,
     /// The partitions that may have news, in the order of their turns. It may have keys that are not in use.
     ready: VecDeque<Key>,
-    /// For each key, whether it is in `ready`.
+    /// For each key, whether it is in `ready`, or waits for a turn at the object store.
     is_ready: Vec<bool>,
     /// The highest [`Slot::turn`].
     last_turn: u64,
@@ -74,7 +74,7 @@ pub struct Reader<T> {
     /// A read that has ended during [`Reader::changed`].
     done: Option<Done>,
     disk: Arc<Semaphore>,
-    store: Arc<Semaphore>,
+    store_turns: StoreTurns,
     /// How many of the reads that have begun are from this broker's own log.
     local_reads: usize,
     ahead: Option<Arc<ReadAhead>>,
@@ -120,7 +120,7 @@ impl<T> Reader<T> {
             reading: FuturesUnordered::new(),
             done: None,
             disk: Arc::new(Semaphore::new(DISK_READS)),
-            store: Arc::new(Semaphore::new(STORE_READS)),
+            store_turns: StoreTurns::default(),
             local_reads: 0,
             ahead: None,
             contacts: Contacts::default(),
@@ -192,6 +192,7 @@ impl<T> Reader<T> {
         };
         self.slots[key as usize] = Some(slot);
         if !is_quiet {
+            self.update_source(key);
             self.read_again(key);
         }
         Ok(key)
@@ -223,6 +224,7 @@ impl<T> Reader<T> {
     /// Removes a partition, and returns its value.
     pub fn remove(&mut self, key: Key) -> T {
         self.cancel(key);
+        self.store_turns.remove(key);
         self.free.push(key);
         let slot = self.slots[key as usize].take().expect("the key is in use");
         slot.follower.inspect(|(contact, _)| self.contacts.remove(contact));
@@ -237,6 +239,11 @@ impl<T> Reader<T> {
     /// The offset at which the next read of a partition begins.
     pub fn offset(&self, key: Key) -> Offset {
         self.slot(key).next
+    }
+
+    /// The replica that is read.
+    pub fn partition(&self, key: Key) -> &Partition {
+        self.slot(key).registration.partition()
     }
 
     /// Where the next read of a partition begins.
@@ -258,12 +265,25 @@ impl<T> Reader<T> {
                 self.local.engine.cross_rack.read.fetch_add(bytes as u64, Ordering::Relaxed);
             }
         }
+        self.update_source(key);
+    }
+
+    /// Whether the next read of a partition would begin a download from the object store.
+    pub fn needs_download(&self, key: Key) -> bool {
+        self.store_turns.needs_turn(key)
+    }
+
+    fn update_source(&mut self, key: Key) {
+        let slot = self.slot(key);
+        let source = source(slot.registration.partition(), slot.next, self.bound);
+        self.store_turns.update(key, source);
     }
 
     /// Reads a partition again, from this offset on.
     pub fn seek(&mut self, key: Key, offset: Offset) {
         self.cancel(key);
         self.slot_mut(key).next = offset;
+        self.update_source(key);
         self.read_again(key);
     }
 
@@ -310,13 +330,8 @@ impl<T> Reader<T> {
     /// Begins to read the next ready partition, within the limits that `limits` returns for it. Returns
     /// `false` if none is ready.
     pub fn begin_next(&mut self, limits: impl FnOnce(Key, &T) -> ReadLimits) -> bool {
-        let key = loop {
-            let Some(key) = self.ready.pop_front() else { return false };
-            self.is_ready[key as usize] = false;
-            if self.slots[key as usize].is_some() {
-                break key;
-            }
-        };
+        let Some(key) = self.next_ready() else { return false };
+        self.is_ready[key as usize] = false;
         let at = self.position(key);
         let limits = limits(key, self.value(key));
         let local = Arc::clone(&self.local);
@@ -324,7 +339,7 @@ impl<T> Reader<T> {
         let ahead = self.ahead.clone();
         let follower = self.slot(key).follower.clone();
         let is_local = is_local(&at.partition, at.offset);
-        let store = (!is_local).then(|| Arc::clone(&self.store));
+        let reads_ahead = !is_local && self.store_turns.may_read_ahead();
         let reading = async move {
             if let Some((contact, ping)) = follower
                 && !contact.wait(ping).await
@@ -338,11 +353,15 @@ impl<T> Reader<T> {
             if let Some(batches) = ahead.and_then(|ahead| ahead.take(&at, limits.max_bytes)) {
                 return Ok(batches);
             }
-            let _turn_at_store = OptionFuture::from(store.map(Semaphore::acquire_owned)).await;
             let turn = || async {
                 (Arc::clone(&disk).acquire_owned().await, local.room_for_disk_read(limits.max_bytes).await)
             };
-            read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await
+            let batches =
+                read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await?;
+            if reads_ahead && batches.next_offset > at.offset {
+                read_ahead(&at.partition, batches.next_offset, at.bound);
+            }
+            Ok(batches)
         };
         let (handle, registration) = AbortHandle::new_pair();
         self.reading.push(Abortable::new(reading.map(move |result| (key, result)).boxed(), registration));
@@ -351,6 +370,25 @@ impl<T> Reader<T> {
         slot.reading = Some((handle, is_local));
         self.local_reads += usize::from(is_local);
         true
+    }
+
+    /// Takes the next ready partition that need not wait for a turn at the object store.
+    fn next_ready(&mut self) -> Option<Key> {
+        loop {
+            if let Some(key) = self.store_turns.grant() {
+                return Some(key);
+            }
+            let key = self.ready.pop_front()?;
+            if self.slots[key as usize].is_none() {
+                self.is_ready[key as usize] = false;
+                continue;
+            }
+            self.update_source(key);
+            if !self.needs_download(key) {
+                return Some(key);
+            }
+            self.store_turns.enqueue(key);
+        }
     }
 
     /// Whether a read has begun and is not taken yet.
@@ -373,6 +411,10 @@ impl<T> Reader<T> {
                     Err(_aborted) => continue,
                 },
             };
+            match result {
+                Ok(_) => self.update_source(key),
+                Err(_) => self.store_turns.remove(key),
+            }
             let is_strict = !self.bound.hides();
             let slot = self.slots[key as usize].as_mut().expect("the read of a removed partition is aborted");
             self.local_reads -= slot.reading.take().map_or(0, |(_, is_local)| usize::from(is_local));
@@ -426,6 +468,9 @@ impl<T> Reader<T> {
 
     /// Gives up the read of a partition, if one has begun. The partition is ready again.
     fn cancel(&mut self, key: Key) {
+        if self.needs_download(key) && self.store_turns.dequeue(key) {
+            self.ready.push_back(key);
+        }
         let slot = self.slot_mut(key);
         if let Some((reading, is_local)) = slot.reading.take() {
             reading.abort();

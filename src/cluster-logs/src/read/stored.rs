@@ -98,6 +98,7 @@ impl Fetcher {
             patience,
             fills: false,
             ends_at_any_offset: false,
+            whole_first: true,
         };
         let redirect = |rack: &str, at: &Position| {
             let topic = at.partition.topic_id();

@@ -284,6 +284,19 @@ pub async fn an_aborted_transaction_is_a_gap(fixture: &impl Fixture) {
     assert_eq!(values(&reading.await), ["next"]);
 }
 
+/// With `LocalLeader`, a read of 0 bytes returns no batch, and still notices an offset outside the log.
+pub async fn a_read_of_no_bytes_only_checks_the_position(fixture: &impl Fixture) {
+    let logs = with_topic(fixture, 1);
+    append_values(logs, TOPIC, 0, &["a", "b"]).await;
+    fixture.delete_records(TOPIC, Offset(1)).await;
+    for (offset, expected) in [(0, Err(ErrorCode::OffsetOutOfRange)), (1, Ok(false)), (2, Ok(false))] {
+        let request = ReadRequest::one(partition(0), Offset(offset), 0);
+        let response = logs.read(ReadRequest { source: ReadSource::LocalLeader, ..request }).await;
+        let result = response.expect("the request is valid").take_one();
+        assert_eq!(result.map(|batches| batches.is_some()).map_err(|error| error.code), expected);
+    }
+}
+
 /// Lookups by time find the first record by offset, from the log start to the isolation level's end.
 pub async fn lookups_by_time_find_the_first_record(fixture: &impl Fixture) {
     use Isolation::{ReadCommitted, ReadUncommitted};

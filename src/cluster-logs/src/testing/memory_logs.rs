@@ -154,7 +154,8 @@ impl MemoryLogs {
         for position in &request.partitions {
             let own_limit = position.max_bytes.unwrap_or(self.context.config.limits.partition_fetch_bytes);
             let max_bytes = own_limit.min(request.max_bytes.saturating_sub(charge.bytes()));
-            let whole_first = charge.bytes() == 0;
+            let only_checks = request.source == ReadSource::LocalLeader && request.max_bytes == 0;
+            let whole_first = charge.bytes() == 0 && !only_checks;
             let result = self
                 .available(&position.partition)
                 .and_then(|log| log.read(position.offset, request.isolation, max_bytes, whole_first));

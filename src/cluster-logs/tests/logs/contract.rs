@@ -45,6 +45,7 @@ check_both! {
     the_partition_count_is_limited,
     an_open_transaction_ends_the_committed_log,
     an_aborted_transaction_is_a_gap,
+    a_read_of_no_bytes_only_checks_the_position,
     lookups_by_time_find_the_first_record,
 }
 

@@ -249,6 +249,11 @@ impl Queue {
         });
     }
 
+    /// The partitions whose last scan has failed, each with the reason.
+    pub fn scan_problems(&self) -> impl Iterator<Item = (TopicIdPartition, &str)> {
+        self.partitions.iter().filter_map(|(at, one)| Some((*at, one.progress.scan_problem.as_deref()?)))
+    }
+
     /// Lets all partitions look for deleted and lost records, also those that need no new ones.
     pub fn check_logs(&mut self) {
         for (at, partition) in
@@ -291,7 +296,9 @@ impl Partition {
         let needs_records = self.runs.counts().ready < lookahead / 2
             || (planning.has_idle_worker && self.is_held_back_by_keys(step));
         self.progress.is_full = needs_records && room == 0;
-        let max_records = if needs_records { lookahead.min(room as i64) as u32 } else { 0 };
+        // Only a scan for a record shows whether the log can be read again.
+        let wanted = if needs_records { lookahead } else { i64::from(self.progress.was_unreadable) };
+        let max_records = wanted.min(room as i64) as u32;
         if max_records == 0 && !self.progress.needs_check {
             return None;
         }

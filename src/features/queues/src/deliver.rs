@@ -117,6 +117,8 @@ async fn notify(queues: Arc<Queues>, group: GroupId, step: Step) {
 
 /// Locks and reads records. The result is empty if there are none within `wanted.max_wait_ms`. Cancel safe:
 /// records that were locked are given back.
+///
+/// Errors: `STORAGE_ERROR` in place of an empty result, if there are records that cannot be read.
 pub async fn deliver(
     queues: &Arc<Queues>,
     caller: &Caller,
@@ -137,6 +139,7 @@ pub async fn deliver(
         wait = wait.min(time_left - time_to_respond);
     }
     let until = started + wait;
+    let mut storage_error = None;
     loop {
         if !context.answers.has_room() {
             context.answers.refuse();
@@ -164,6 +167,13 @@ pub async fn deliver(
             }
         };
         let is_nothing_locked = reply.locked.is_empty();
+        if !reply.storage_error.is_empty() {
+            storage_error = Some(ApiError::new(ErrorCode::StorageError, &reply.storage_error));
+        }
+        if is_nothing_locked && let Some(error) = storage_error {
+            abandon_on_drop.dismiss();
+            return Err(error);
+        }
         let result = read_locked(queues, group, reply, format, wanted.max_bytes as usize).await;
         abandon_on_drop.dismiss();
         let is_final = match &result {
@@ -175,6 +185,7 @@ pub async fn deliver(
         if is_final {
             return result;
         }
+        storage_error = result.err().filter(|error| error.code == ErrorCode::StorageError);
     }
 }
 

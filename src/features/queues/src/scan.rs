@@ -49,7 +49,8 @@ impl Queues {
         request: &ScanRequest,
         deadline: Option<Instant>,
     ) -> Result<ScanResponse, ApiError> {
-        let max_bytes = request.max_records.saturating_mul(READ_BYTES_PER_RECORD).clamp(1, MAX_READ_BYTES);
+        // A scan for no records reads no bytes, so an idle queue does not use the object store.
+        let max_bytes = request.max_records.saturating_mul(READ_BYTES_PER_RECORD).min(MAX_READ_BYTES);
         let mut wanted = ReadRequest {
             isolation: isolation_of(request),
             // A marker must end the wait: until the queue has passed it, it counts as a waiting record.
@@ -69,13 +70,22 @@ impl Queues {
             next_offset: from.get(),
             last_leader_epoch: request.last_leader_epoch,
             log_start_offset: self.logs.local_log_start(&partition).unwrap_or(Offset::ZERO).get(),
-            is_at_end: batches.is_none(),
+            is_at_end: request.max_records > 0 && batches.is_none(),
         };
         if request.max_records > 0
             && let Some(batches) = batches
         {
             let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
             list_records(&mut response, &batches, request, max_inflated_bytes).map_err(unreadable)?;
+            for gap in batches.lost.iter().filter(|gap| gap.next_offset <= response.next_offset) {
+                tracing::warn!(
+                    topic = gap.topic,
+                    partition = gap.partition,
+                    first_offset = gap.first_offset,
+                    next_offset = gap.next_offset,
+                    "a queue skips records that the object store has lost"
+                );
+            }
         }
         Ok(response)
     }

@@ -12,9 +12,9 @@ use thalweg_cluster_logs::api::{DEFAULT_ANSWER_BYTES, millis};
 use thalweg_cluster_logs::caller::{Access, Caller};
 use thalweg_cluster_logs::stream::{MessageStream, Stopping};
 use thalweg_coordination::ids::{Ids, client_id};
-use thalweg_core::Retriable;
 use thalweg_core::group::GroupId;
 use thalweg_core::queue::{Holder, MAX_RECORDS, MAX_WAIT};
+use thalweg_core::{ErrorCode, Retriable};
 use thalweg_partition::errors::shutting_down;
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
@@ -253,7 +253,8 @@ impl Shared {
         }
     }
 
-    /// Waits for records. Retriable errors do not end the stream.
+    /// Waits for records. Of the retriable errors, only a storage error ends the stream: it can last, and the
+    /// worker would take the queue for empty.
     async fn deliver(self: Arc<Self>, max_records: u32) -> Result<Delivered, ApiError> {
         loop {
             let wanted =
@@ -261,7 +262,9 @@ impl Shared {
             // Records must not use up their locks while they wait for the quota.
             if !self.caller.access.is_over_read_quota() {
                 match deliver(&self.queues, &self.caller, &self.group, wanted, Format::Records).await {
-                    Err(error) if error.retriable() != Retriable::No => {
+                    Err(error)
+                        if error.retriable() != Retriable::No && error.code != ErrorCode::StorageError =>
+                    {
                         tracing::debug!(group = %self.group, %error, "a worker got no records")
                     }
                     result => return result,

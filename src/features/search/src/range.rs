@@ -10,7 +10,7 @@ use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadRequest,
 };
 use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::{ErrorCode, Offset};
+use thalweg_core::{ErrorCode, Offset, PartitionId};
 use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
@@ -36,6 +36,9 @@ pub fn failed(range: v1::SearchRange, error: &ApiError) -> v1::SearchResult {
 
 /// Searches the ranges in their order, each with an equal share of the remaining budget. The first range that
 /// has offsets always advances.
+///
+/// A range in the object store may use all remaining time. With a small share, it would stop before it has
+/// searched what was downloaded for it.
 pub async fn search_all(
     searches: &Searches,
     options: &Arc<Options>,
@@ -63,18 +66,24 @@ pub async fn search_all(
             ranges_left -= 1;
             has_begun = true;
         }
-        let now = Instant::now();
-        let until = now + budget.until.saturating_duration_since(now) / shares as u32;
+        let mut own_budget = budget.share(1, shares);
+        if begins_in_tier(searches, options, &range, &offsets) {
+            own_budget.searched_bytes = budget.searched_bytes;
+        } else {
+            let now = Instant::now();
+            own_budget.until = now + budget.until.saturating_duration_since(now) / shares as u32;
+        }
         let mut search = RangeSearch {
             searches,
             options,
             partition: options.partition(&range),
             rest: offsets.clone(),
-            budget: Budget { until, ..budget.share(1, shares) },
+            budget: own_budget,
             searched_bytes: 0,
             records: Vec::new(),
             reached_timestamp_ms: None,
             undecoded: None,
+            lost_offsets: 0,
         };
         let outcome = search.run().await;
 
@@ -90,10 +99,25 @@ pub async fn search_all(
             reached_timestamp_ms,
             undecoded,
             deleted_offsets: offsets.start - range.first_offset,
+            lost_offsets: search.lost_offsets,
             error: outcome.err().map(|error| error.to_proto()),
         });
     }
     Ok(response)
+}
+
+/// Whether the search of these offsets begins with records that are uploaded to the object store.
+fn begins_in_tier(
+    searches: &Searches,
+    options: &Options,
+    range: &v1::SearchRange,
+    offsets: &Range<i64>,
+) -> bool {
+    let first = if options.request.backwards { offsets.end - 1 } else { offsets.start };
+    let image = searches.context.metadata.image();
+    let partition =
+        image.topic_by_id(options.topic_id).and_then(|topic| topic.partition(PartitionId(range.partition)));
+    partition.and_then(|partition| partition.tier.as_deref()).is_some_and(|tier| first < tier.end.get())
 }
 
 /// The offsets of each range that its partition has. The error of a single range is the error of the call.
@@ -139,6 +163,8 @@ struct RangeSearch<'a> {
     /// The timestamp of the last record that was searched.
     reached_timestamp_ms: Option<i64>,
     undecoded: Option<v1::UndecodedRecord>,
+    /// The number of searched offsets whose records the object store has lost.
+    lost_offsets: i64,
 }
 
 /// The result of one read: whole batches, without transaction markers.
@@ -146,6 +172,7 @@ struct Chunk {
     data: Bytes,
     next_offset: i64,
     last_stable_offset: i64,
+    lost: Vec<v1::SkippedRecords>,
     _charge: Charge,
 }
 
@@ -205,14 +232,21 @@ impl RangeSearch<'_> {
     }
 
     /// Collects the matches among these offsets of a chunk, and removes the searched offsets from the rest.
-    async fn search_chunk(&mut self, chunk: Chunk, offsets: Range<i64>) -> Result<(), ApiError> {
+    async fn search_chunk(&mut self, mut chunk: Chunk, offsets: Range<i64>) -> Result<(), ApiError> {
         let mut found = self.find_matches(chunk.data.clone(), offsets.clone()).await?;
+        let lost = std::mem::take(&mut chunk.lost);
         self.find_outcomes(&mut found.records, chunk).await?;
         let stopped_at = found.stopped_at.map(|offset| offset.clamp(offsets.start, offsets.end));
-        if self.options.request.backwards {
+        let searched = if self.options.request.backwards {
             self.rest.end = stopped_at.unwrap_or(offsets.start);
+            self.rest.end..offsets.end
         } else {
             self.rest.start = stopped_at.unwrap_or(offsets.end);
+            offsets.start..self.rest.start
+        };
+        for gap in lost {
+            let overlap = gap.next_offset.min(searched.end) - gap.first_offset.max(searched.start);
+            self.lost_offsets += overlap.max(0);
         }
         self.budget.response_bytes = self.budget.response_bytes.saturating_sub(found.bytes);
         self.reached_timestamp_ms = found.reached_timestamp_ms.or(self.reached_timestamp_ms);
@@ -304,6 +338,7 @@ impl RangeSearch<'_> {
             data: batches.bytes,
             next_offset: batches.next_offset.get(),
             last_stable_offset: batches.ends.last_stable_offset.get(),
+            lost: batches.lost,
             _charge: response.charge,
         })
     }

@@ -56,7 +56,7 @@ async fn older_records(partition: &Arc<Partition>) -> Result<Option<Arc<Manifest
         return Ok(None);
     }
     let state = uploaded(partition, local_start)?;
-    let mut manifest = within_time_limit(partition, partition.manifest()).await?;
+    let mut manifest = within_time_limit(partition, state.start, partition.manifest()).await?;
     if manifest.start() < state.start {
         Arc::make_mut(&mut manifest).raise_start(state.start);
     }
@@ -70,7 +70,10 @@ fn covers(partition: &Partition, older: Option<&Manifest>) -> bool {
 
 async fn in_tier(partition: &Partition, older: Option<&Manifest>, at: Timestamp) -> Result<Found, ApiError> {
     let Some(older) = older else { return Ok(None) };
-    within_time_limit(partition, async {
+    let Some(first) = older.segments().iter().find(|segment| segment.max_timestamp >= at) else {
+        return Ok(None);
+    };
+    within_time_limit(partition, first.id.base.max(older.start()), async {
         partition.tier().broker()?.reads().offset_for_timestamp(older, at).await
     })
     .await

@@ -1,5 +1,6 @@
 //! Reads a partition's stored batches for consumers, whatever the protocol is in which they are sent.
 
+pub(crate) mod attempts;
 mod batches;
 pub mod by_time;
 pub mod divergence;
@@ -7,6 +8,7 @@ pub(crate) mod tier;
 
 pub use batches::Batches;
 pub use thalweg_log::ReadBound;
+pub use tier::{Source, read_ahead, source};
 
 use crate::errors;
 use crate::replicas::Partition;
@@ -48,8 +50,8 @@ pub struct ReadLimits {
 /// for a `turn`, and reads on another thread. The result of `turn` is kept as long as that read holds memory. Records
 /// before those on the disk come from the object store, which has its own memory.
 ///
-/// Errors: `OFFSET_OUT_OF_RANGE`, `STORAGE_ERROR`, and `OFFSET_NOT_AVAILABLE` if the store does not answer. Damaged
-/// batches are also a `STORAGE_ERROR`, and are then repaired from another replica.
+/// Errors: `OFFSET_OUT_OF_RANGE`, `OFFSET_NOT_AVAILABLE` while the leader looks for its manifest, and
+/// `STORAGE_ERROR` if the disk or the store fails. Damaged batches are then repaired from another replica.
 pub async fn read<F: Future<Output: Send + 'static>>(
     partition: &Arc<Partition>,
     mut wanted: Read,

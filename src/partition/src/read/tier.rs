@@ -1,10 +1,12 @@
 //! Reads the records that only the object store has.
 
+use super::attempts::Target;
 use super::batches::Collector;
-use super::{Batches, Read, ReadLimits, ends, is_local};
+use super::{Batches, Read, ReadBound, ReadLimits, ends, is_local, readable_end};
 use crate::errors;
 use crate::replicas::Partition;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::metadata::tier::TierState;
@@ -13,8 +15,54 @@ use thalweg_log::LogRead;
 use thalweg_proto::ApiError;
 use thalweg_tier::{TierError, TierRead};
 
-/// How long a reader waits for the store. Downloads go on after that, and its next call finds them.
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// How long a reader waits for the store. Downloads go on after that, and its next call finds them. The limit
+/// is below the 10 s after which a coordinator gives up, so that a queue learns the cause.
+const TIME_LIMIT: Duration = Duration::from_secs(8);
+
+/// The place from which a read would get its result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// The broker itself.
+    Local,
+    /// A download from the object store that has begun or ended already.
+    Download,
+    /// The object store, with a new download.
+    Store,
+}
+
+/// Finds out where a read at this offset would get its result.
+pub fn source(partition: &Partition, offset: Offset, bound: ReadBound) -> Source {
+    if is_local(partition, offset)
+        || !(partition.log_start()..readable_end(partition, bound)).contains(&offset)
+    {
+        return Source::Local;
+    }
+    let Ok(tier) = partition.tier().broker() else { return Source::Local };
+    let is_cached = partition.tier().loaded().is_some_and(|manifest| tier.reads().has(&manifest, offset));
+    if is_cached || tier.read_attempts().has(target(partition, offset)) {
+        Source::Download
+    } else {
+        Source::Store
+    }
+}
+
+/// Begins downloads for a reader whose last read has ended at this offset, if it reads in order.
+pub fn read_ahead(partition: &Partition, from: Offset, bound: ReadBound) {
+    if let Ok(tier) = partition.tier().broker()
+        && let Some(manifest) = partition.tier().loaded()
+    {
+        tier.reads().read_ahead(&manifest, from..partition.log().log_start_offset(), bound.is_stable());
+    }
+}
+
+fn target(partition: &Partition, offset: Offset) -> Target {
+    Target {
+        topic: partition.topic_id(),
+        partition: partition.topic_partition().partition,
+        manifest: partition.tier_state().and_then(|state| state.manifest),
+        offset,
+    }
+}
 
 /// Reads from an offset that is not on the disk.
 pub(super) async fn read(partition: &Arc<Partition>, wanted: Read) -> Result<Batches, ApiError> {
@@ -66,27 +114,56 @@ pub(crate) async fn read_once(
     wanted: thalweg_tier::Read,
 ) -> Result<TierRead, ApiError> {
     let from = wanted.from;
-    let replica = partition.tier();
-    let state = uploaded(partition, from.advance(1))?;
-    let read = async {
-        let tier = replica.broker()?;
-        // An older manifest saves a request, unless its objects are gone.
-        if let Some(older) =
-            replica.loaded().filter(|older| older.id() != state.manifest && from < older.end())
-            && let Ok(read) = tier.reads().read(&older, wanted).await
-        {
-            return Ok(read);
-        }
-        let manifest = partition.manifest().await?;
-        tier.reads().read(&manifest, wanted).await.inspect_err(|error| {
-            let segment = manifest.segments_from(from).first().filter(|_| error.is_loss());
-            segment.inspect(|segment| replica.note_damage(segment.id.clone()));
-        })
-    };
-    within_time_limit(partition, read).await.map_err(|error| {
+    uploaded(partition, from.advance(1))?;
+    read_or_wait(partition, wanted).await.map_err(|error| {
         // Retention may have deleted the segment.
         if from < partition.log_start() { out_of_range(partition, from) } else { error }
     })
+}
+
+async fn read_or_wait(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Result<TierRead, ApiError> {
+    let tier = partition.tier().broker().map_err(|error| report(partition, wanted.from, error))?;
+    let target = target(partition, wanted.from);
+    if !tier.read_attempts().has(target)
+        && let Some(Ok(read)) = read_loaded(partition, wanted).now_or_never()
+    {
+        return Ok(read);
+    }
+    let owned = Arc::clone(partition);
+    let downloading = async move { within_time_limit(&owned, wanted.from, download(&owned, wanted)).await };
+    tier.read_attempts().join(target, downloading)?.result().await?;
+    // The records are in memory now, unless this reader was not polled for a while.
+    within_time_limit(partition, wanted.from, read_loaded(partition, wanted)).await
+}
+
+/// Reads with the manifest that was loaded last.
+async fn read_loaded(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Result<TierRead, TierError> {
+    let manifest = match partition.tier().loaded() {
+        Some(loaded) => loaded,
+        None => partition.manifest().await?,
+    };
+    partition.tier().broker()?.reads().read(&manifest, wanted).await
+}
+
+/// Downloads all that [`read_loaded`] needs.
+async fn download(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Result<(), TierError> {
+    let replica = partition.tier();
+    let reads = replica.broker()?.reads();
+    let committed = partition.tier_state().and_then(|state| state.manifest);
+    // An older manifest saves a request, unless its objects are gone.
+    if let Some(older) = replica.loaded().filter(|older| older.id() != committed)
+        && reads.prepare(&older, wanted).await.is_ok()
+    {
+        return Ok(());
+    }
+    let manifest = partition.manifest().await?;
+    let result = reads.prepare(&manifest, wanted).await;
+    if result.as_ref().is_err_and(TierError::is_loss)
+        && let Some(segment) = manifest.segments_from(wanted.from).first()
+    {
+        replica.note_damage(segment.id.clone());
+    }
+    result
 }
 
 /// The state of the store, if it has the partition's records up to `end`.
@@ -101,25 +178,34 @@ pub(super) fn uploaded(partition: &Partition, end: Offset) -> Result<TierState, 
     })
 }
 
-/// Runs requests to the store for a reader.
+/// Runs requests to the store for a reader of the records at `offset`.
 pub(super) async fn within_time_limit<T>(
     partition: &Partition,
+    offset: Offset,
     work: impl Future<Output = Result<T, TierError>>,
 ) -> Result<T, ApiError> {
     let late = |_| Err(TierError::Unavailable(format!("no answer within {TIME_LIMIT:?}")));
-    tokio::time::timeout(TIME_LIMIT, work).await.unwrap_or_else(late).map_err(|error| {
-        let at = partition.topic_partition();
-        partition.tier().broker().iter().for_each(|tier| tier.counts().failed());
-        tracing::debug!(partition = %at, %error, "old records cannot be read");
+    let result = tokio::time::timeout(TIME_LIMIT, work).await.unwrap_or_else(late);
+    result.map_err(|error| report(partition, offset, error))
+}
+
+/// Notes a failed read for the broker's health, and returns the error for the reader. Its code is not
+/// `OFFSET_NOT_AVAILABLE`, which brokers and clients take for an election and retry in silence.
+fn report(partition: &Partition, offset: Offset, error: TierError) -> ApiError {
+    let at = partition.topic_partition();
+    partition.tier().broker().iter().for_each(|tier| tier.counts().failed());
+    partition.tier().note_failed_read(offset);
+    tracing::debug!(partition = %at, %error, "old records cannot be read");
+    let message = if error.is_loss() || matches!(error, TierError::NewerFormat(_)) {
+        format!("old records of {at} cannot be read: {error}")
+    } else {
         // The store's text is about the broker's setup, which not every reader may know.
-        match error {
-            TierError::Unavailable(_) | TierError::Refused(_) | TierError::OutOfRange { .. } => ApiError::new(
-                ErrorCode::OffsetNotAvailable,
-                format!("these records of {at} are in the object store, which the broker cannot use at the moment; retry"),
-            ),
-            error => ApiError::new(ErrorCode::StorageError, format!("old records of {at} cannot be read: {error}")),
-        }
-    })
+        format!(
+            "these records of {at} are in the object store, which the broker cannot read at the moment \
+             (`thalweg cluster health` names the cause)"
+        )
+    };
+    ApiError::new(ErrorCode::StorageError, message)
 }
 
 /// The error for an offset that the partition does not have.

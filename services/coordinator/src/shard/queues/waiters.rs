@@ -2,6 +2,7 @@
 
 use super::settle::{abandon, holder};
 use super::{Context, Entry, topic_name};
+use crate::queues::orders::STORAGE_ERROR;
 use crate::shard::apply::millis;
 use crate::shard::timers::Timer;
 use crate::shard::{CallId, ClientOfCall, ImageTopics, Now, Output, Rules, Shard};
@@ -169,7 +170,14 @@ impl Shard {
             return self.timers.set(Timer::Waiter(call), None, Some(waiter.until));
         }
         let limit = entry.queue.limit(|at| waiter.wants(at)).unwrap_or_default();
-        let reply = QueueReply { limit, ..waiter.reply(&entry.queue, Vec::new()) };
+        let storage_error = entry
+            .queue
+            .scan_problems()
+            .filter(|(at, _)| waiter.wants(*at))
+            .find_map(|(_, problem)| problem.strip_prefix(STORAGE_ERROR))
+            .unwrap_or_default()
+            .to_owned();
+        let reply = QueueReply { limit, storage_error, ..waiter.reply(&entry.queue, Vec::new()) };
         self.forget_waiter(call);
         self.answer_for_queue(&id, call, Ok(Reply::Queue(Box::new(reply))), out);
     }

@@ -1,6 +1,7 @@
 //! Finds the last records of partitions for `--tail`. Not every offset has a record: the ends of transactions
 //! take offsets too, and compaction removes records.
 
+use crate::stalls::unread;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use thalweg_cli_common::error::CliError;
 
 /// How much further back each attempt looks than the one before.
 const WIDER: i64 = 4;
-/// How long to wait for data. Then the records that were found so far count.
+/// How long to wait for data. Then the records that were found so far count, unless the reader fails.
 const READ_LIMIT: Duration = Duration::from_secs(10);
 /// How often to check whether the reader has passed the end without a record.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -91,7 +92,10 @@ impl Search<'_> {
                 Ok(Err(ReadError::OffsetOutOfRange { .. })) => break,
                 Ok(Err(error)) => return Err(CliError::failed(error)),
                 Err(_) if heard.elapsed() < READ_LIMIT => continue,
-                Err(_) => break,
+                Err(_) => match reader.last_failure() {
+                    Some(why) => return Err(unread(why)),
+                    None => break,
+                },
             };
             heard = Instant::now();
             let each = |record: RecordView<'_>| {

@@ -5,6 +5,7 @@ use super::group_ends::GroupEnds;
 use super::printer::{Next, Printer};
 use super::standalone::print_changes;
 use super::topics::PatternTopics;
+use crate::stalls::{check_object_store, unread};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -180,11 +181,13 @@ impl Member {
                 Some(quiet) if quiet >= idle => {
                     return match self.unread() {
                         None => {
+                            let positions = self.positions();
+                            check_object_store(client, positions).await?;
                             let partitions = self.consumer.assignment();
                             note_held_back(client, partitions, args.isolation.into()).await;
                             Ok(())
                         }
-                        Some(why) => Err(CliError::failed(format_args!("some records may be unread: {why}"))),
+                        Some(why) => Err(unread(why)),
                     };
                 }
                 None if begun.elapsed() >= idle.max(MIN_JOIN_TIME) => {
@@ -214,6 +217,12 @@ impl Member {
                 Err(_) => {}
             }
         }
+    }
+
+    /// The positions of the assigned partitions.
+    fn positions(&self) -> Vec<(TopicPartition, Offset)> {
+        let partitions = self.consumer.assignment().into_iter();
+        partitions.filter_map(|at| self.consumer.position(&at).map(|offset| (at, offset))).collect()
     }
 
     /// Returns why there may be unread records.

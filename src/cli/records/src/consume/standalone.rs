@@ -4,6 +4,7 @@ use super::ends::{Ends, note_held_back};
 use super::last_records;
 use super::printer::{Next, Printer};
 use super::topics::PatternTopics;
+use crate::stalls::{FailureWarning, check_object_store, unread};
 use std::time::Duration;
 use thalweg_cli_args::records::{ConsumeArgs, IsolationArg};
 use thalweg_cli_common::connect::refused;
@@ -21,8 +22,6 @@ use tokio::time::Instant;
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time limit of a search for new topics. Reading waits for it.
 const SEARCH_LIMIT: Duration = Duration::from_secs(2);
-/// A failure must last for this time before a warning is printed.
-const WARN_AFTER: Duration = Duration::from_secs(2);
 
 /// Reads partitions, and prints their records.
 pub struct Reader {
@@ -32,6 +31,9 @@ pub struct Reader {
     pattern: Option<PatternTopics>,
     /// With `--until-end`.
     ends: Option<Ends>,
+    warning: FailureWarning,
+    /// When the reader was last asked for its failure.
+    checked_at: Instant,
 }
 
 impl Reader {
@@ -68,7 +70,15 @@ impl Reader {
             true => Some(Ends::of(client, &mut reader, &topics, args.isolation.into()).await?),
             false => None,
         };
-        Ok(Reader { client: client.clone(), reader, topics, pattern, ends })
+        Ok(Reader {
+            client: client.clone(),
+            reader,
+            topics,
+            pattern,
+            ends,
+            warning: FailureWarning::default(),
+            checked_at: Instant::now(),
+        })
     }
 
     /// Prints until `--max-records` or `--until-end` is reached, or no record has arrived for `--timeout-ms`.
@@ -100,6 +110,7 @@ impl Reader {
                     }
                 }
             };
+            self.warn_of_failure(args);
             self.follow_changes(false);
             self.add_new_topics(args).await?;
             let chunk = match chunk {
@@ -146,7 +157,6 @@ impl Reader {
         args: &ConsumeArgs,
     ) -> Result<Option<Result<Chunk, ReadError>>, CliError> {
         let begun = Instant::now();
-        let (mut failing_since, mut warned) = (None, false);
         loop {
             let left = idle.map_or(CHECK_INTERVAL, |idle| idle.saturating_sub(begun.elapsed()));
             if let Ok(chunk) = tokio::time::timeout(left.min(CHECK_INTERVAL), self.reader.next()).await {
@@ -158,24 +168,33 @@ impl Reader {
             }
             check_reader()?;
             self.add_new_topics(args).await?;
-            let failure = self.reader.last_failure();
             if idle.is_some_and(|idle| begun.elapsed() >= idle) {
-                return match failure {
-                    None => Ok(None),
-                    Some(why) => Err(CliError::failed(format_args!("some records may be unread: {why}"))),
-                };
+                return self.check_all_read().await.map(|()| None);
             }
-            match failure {
-                None => (failing_since, warned) = (None, false),
-                Some(why) => {
-                    let since = *failing_since.get_or_insert_with(Instant::now);
-                    if !warned && idle.is_none() && since.elapsed() >= WARN_AFTER {
-                        eprintln!("warning: {why}; retrying");
-                        warned = true;
-                    }
-                }
-            }
+            self.warn_of_failure(args);
         }
+    }
+
+    /// Warns of a lasting failure, also while other partitions have records. With `--timeout-ms`, the failure
+    /// ends the command instead.
+    fn warn_of_failure(&mut self, args: &ConsumeArgs) {
+        if args.timeout_ms.is_none() && self.checked_at.elapsed() >= CHECK_INTERVAL {
+            self.checked_at = Instant::now();
+            self.warning.update(self.reader.last_failure());
+        }
+    }
+
+    /// Fails if records have stopped arriving for another reason than the end of their partition.
+    async fn check_all_read(&mut self) -> Result<(), CliError> {
+        if let Some(why) = self.reader.last_failure() {
+            return Err(unread(why));
+        }
+        let mut positions = Vec::new();
+        for at in self.partitions().await {
+            positions
+                .extend(self.reader.position(at.topic.as_str(), at.partition).map(|offset| (at, offset)));
+        }
+        check_object_store(&self.client, positions).await
     }
 
     /// Starts to read topics that were created since the last check and match `--pattern`, from their

@@ -1,5 +1,6 @@
 //! `thalweg queue work`: prints the records of a queue, or runs a command for each.
 
+use crate::stalls::{CHECK_LIMIT, FailureWarning, check_object_store};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
@@ -18,8 +19,8 @@ use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::{exit_on_second_signal, stop_signal};
 use thalweg_client::proto::QueuePartition;
 use thalweg_client::{Admin, Client, Job, JobError, Worker, WorkerConfig};
-use thalweg_core::ErrorCode;
 use thalweg_core::access::Operation;
+use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
 use thalweg_json::fields_json;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -31,6 +32,8 @@ const PRINTED_AT_ONCE: usize = 100;
 const MAX_KEY_BYTES: usize = 4 << 10;
 /// How often to look whether the work is done, or the reader of the output is gone.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a worker is idle before it asks whether its queue has a problem.
+const PROBLEM_INTERVAL: Duration = Duration::from_secs(5);
 
 type Handling = BoxFuture<'static, Result<(), JobError>>;
 
@@ -65,7 +68,11 @@ pub async fn run(global: &Global, client: &Client, args: WorkArgs) -> Result<(),
     let done = async {
         tokio::select! {
             Some(done) = OptionFuture::from(args.until_end.then(|| until_all(&admin, &config, is_done))) => done,
-            Some(()) = OptionFuture::from(args.timeout_ms.map(|ms| until_idle(running.subscribe(), Duration::from_millis(ms)))) => Ok(()),
+            Some(()) = OptionFuture::from(args.timeout_ms.map(|ms| until_idle(running.subscribe(), Duration::from_millis(ms)))) => {
+                check_all_read(client, &config).await
+            }
+            // `until_all` prints the problems itself.
+            () = warn_of_problems(&admin, &config, running.subscribe()), if !args.until_end => Ok(()),
             Some(error) = OptionFuture::from(prints.then(until_reader_is_gone)) => Err(error),
             else => std::future::pending().await,
         }
@@ -146,6 +153,39 @@ pub async fn until_all(
             return Ok(());
         }
     }
+}
+
+/// The partitions of a worker's topics. Empty if the queue cannot be described at the moment.
+async fn own_partitions(admin: &Admin, config: &WorkerConfig) -> Vec<QueuePartition> {
+    let Ok(Ok(queue)) = tokio::time::timeout(CHECK_LIMIT, admin.describe_queue(&config.group)).await else {
+        return Vec::new();
+    };
+    queue.partitions.into_iter().filter(|one| config.topics.contains(&one.topic)).collect()
+}
+
+/// Prints a lasting problem of the queue while the worker is idle. Never returns.
+async fn warn_of_problems(admin: &Admin, config: &WorkerConfig, running: watch::Receiver<usize>) {
+    let mut warning = FailureWarning::default();
+    loop {
+        until_idle(running.clone(), PROBLEM_INTERVAL).await;
+        let mut problems = own_partitions(admin, config).await.into_iter().map(|one| one.problem);
+        warning.update(problems.find(|problem| !problem.is_empty()));
+    }
+}
+
+/// Fails if the worker is idle only because its records do not arrive from the object store.
+async fn check_all_read(client: &Client, config: &WorkerConfig) -> Result<(), CliError> {
+    let mut positions = Vec::new();
+    for one in own_partitions(&client.admin(), config).await {
+        // Records can also wait for others with the same key, which are locked or will be retried.
+        let is_stuck = one.waiting > 0 && (one.locked + one.retrying == 0 || !one.problem.is_empty());
+        if is_stuck || one.start_offset.is_none() {
+            let topic = TopicName::new(&one.topic).map_err(CliError::failed)?;
+            let at = TopicPartition::new(topic, PartitionId(one.partition));
+            positions.push((at, Offset(one.start_offset.unwrap_or(0))));
+        }
+    }
+    check_object_store(client, positions).await
 }
 
 /// Waits until no job has run for this long.
