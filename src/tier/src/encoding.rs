@@ -11,7 +11,7 @@ pub const MAX_BYTES: usize = 256 << 20;
 const FORMAT: u8 = 1;
 
 /// A range of an object, with the checksum of its bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Extent {
     pub position: u64,
     pub len: u32,
@@ -29,8 +29,9 @@ impl Extent {
     }
 
     pub fn decode(bytes: &mut Bytes) -> Option<Extent> {
-        let (position, len, crc) =
-            (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
+        let position = bytes.try_get_u64().ok()?;
+        let len = bytes.try_get_u32().ok()?;
+        let crc = bytes.try_get_u32().ok()?;
         (len as usize <= MAX_BYTES && position.checked_add(len.into()).is_some()).then_some(Extent {
             position,
             len,
@@ -97,7 +98,7 @@ pub fn unseal<T>(key: &Path, bytes: &Bytes, decode: impl FnOnce(Bytes) -> Option
 
 /// Writes a sealed object.
 pub async fn put_checked(store: &dyn ObjectStore, key: &Path, body: Vec<u8>) -> Result<(), TierError> {
-    store.put(key, seal(key, body).into()).await.map(drop).map_err(|error| TierError::of_store(key, error))
+    store.put(key, seal(key, body).into()).await.map(drop).map_err(TierError::of_request)
 }
 
 /// Reads an object of [`put_checked`], and decodes its body.

@@ -4,16 +4,14 @@ use object_store::path::Path;
 use thalweg_core::{ErrorCode, Offset, Retriable};
 use thalweg_log::ReadError;
 
-/// The most characters of the store's own text in an error.
-const MAX_TEXT: usize = 500;
-
 /// Why an upload or a read has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TierError {
     /// The store has failed, or has not answered.
     #[error("the object store is not available: {0}")]
     Unavailable(String),
-    /// The credentials are wrong, or lack a right.
+    /// The request fails until somebody acts: a credential or setting is wrong, a permission is missing, or
+    /// the object is archived or locked.
     #[error("the object store refuses the access: {0}")]
     Refused(String),
     /// The object does not exist. A newer manifest may name its successor.
@@ -86,67 +84,5 @@ impl TierError {
             | TierError::OutOfRange { .. }
             | TierError::Misplaced { .. } => Retriable::No,
         }
-    }
-
-    /// Converts the store's error about a list. Only a missing bucket makes a list "not found".
-    pub(crate) fn of_list(prefix: &Path, error: object_store::Error) -> TierError {
-        let text = without_secrets(&error.to_string());
-        match TierError::of_store(prefix, error) {
-            TierError::Missing(_) => TierError::Unavailable(text),
-            error => error,
-        }
-    }
-
-    /// Converts the store's error about an object.
-    pub(crate) fn of_store(key: &Path, error: object_store::Error) -> TierError {
-        use object_store::Error;
-        let text = without_secrets(&error.to_string());
-        // Lists have no errors of their own kinds.
-        let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        match error {
-            _ if has(&["NoSuchBucket", "ContainerNotFound"]) => {
-                TierError::Refused(format!("the bucket does not exist: {text}"))
-            }
-            _ if has(&[
-                "incorrectly configured region",
-                "AuthorizationHeaderMalformed",
-                "PermanentRedirect",
-            ]) =>
-            {
-                TierError::Refused(format!("the bucket is in another region: {text}"))
-            }
-            Error::NotFound { .. } => TierError::Missing(key.clone()),
-            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => TierError::Refused(text),
-            _ if has(&["401 Unauthorized", "403 Forbidden"]) => TierError::Refused(text),
-            _ => TierError::Unavailable(text),
-        }
-    }
-}
-
-/// The text of an error of the store, without what may be a credential: the queries of URLs, and all of an answer in XML
-/// but its code and its message.
-pub(crate) fn without_secrets(text: &str) -> String {
-    let (before, xml) = text.split_at(text.find("<?xml").or(text.find("<Error")).unwrap_or(text.len()));
-    let element = |name: &str| Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-    let parts = [Some(before), element("Code"), element("Message")];
-    let words = parts.into_iter().flatten().flat_map(str::split_whitespace);
-    let words =
-        words.map(|word| word.split_once('?').filter(|_| word.contains("://")).map_or(word, |(url, _)| url));
-    Vec::from_iter(words).join(" ").chars().take(MAX_TEXT).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// KAFKA-18371
-    #[test]
-    fn an_error_has_no_credentials() {
-        let text = "Error performing PUT https://a.example/b?sig=SECRET in 1s - 403 Forbidden: <?xml version=\"1.0\"?>
-\
-            <Error><Code>SignatureDoesNotMatch</Code><Message>Check your key.</Message>\
-            <CanonicalRequest>x-amz-security-token:SECRET</CanonicalRequest></Error>";
-        let expected = "Error performing PUT https://a.example/b in 1s - 403 Forbidden: SignatureDoesNotMatch Check your key.";
-        assert_eq!(without_secrets(text), expected);
     }
 }

@@ -1,21 +1,25 @@
 //! [`FolderStore`]: a store in a folder, which fails while another folder is in its place.
 //!
-//! A file system can be unmounted under a running broker. Uploads would then go into the mount point, and the brokers
-//! would delete their own copies.
+//! A file system can be unmounted under a running broker. Uploads would then go into the mount point, and the
+//! brokers would delete their own copies.
 
+use crate::partial_files;
 use async_trait::async_trait;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::{fmt, io};
 use thalweg_runtime::blocking;
+
+/// How many files are deleted at the same time.
+const PARALLEL_DELETES: usize = 10;
 
 /// The objects in a folder.
 #[derive(Debug, Clone)]
@@ -48,6 +52,26 @@ impl FolderStore {
         };
         blocking::run(check).await.map_err(failed)?
     }
+
+    /// Deletes an object or a partial file.
+    async fn delete_file(self, key: Result<Path>) -> Result<Path> {
+        let key = key?;
+        let files = self.clone().files().await?;
+        if partial_files::is_partial(key.as_ref()) {
+            let remove = move || partial_files::remove(&self.path, &key).map(|()| key);
+            return blocking::run(remove).await.map_err(failed)?.map_err(failed);
+        }
+        files.delete(&key).await?;
+        Ok(key)
+    }
+
+    /// Lists the objects, and the partial files that [`partial_files::sweep`] returns.
+    async fn list_files(self, prefix: Path) -> Result<BoxStream<'static, Result<ObjectMeta>>> {
+        let objects = self.clone().files().await?.list(Some(&prefix));
+        let partial =
+            blocking::run(move || partial_files::sweep(&self.path, &prefix)).await.map_err(failed)?;
+        Ok(objects.chain(stream::iter(partial).map(Ok)).boxed())
+    }
 }
 
 fn failed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
@@ -79,12 +103,12 @@ impl ObjectStore for FolderStore {
     }
 
     fn delete_stream(&self, keys: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        self.clone().files().map_ok(|files| files.delete_stream(keys)).try_flatten_stream().boxed()
+        let store = self.clone();
+        keys.map(move |key| store.clone().delete_file(key)).buffered(PARALLEL_DELETES).boxed()
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let prefix = prefix.cloned();
-        self.clone().files().map_ok(move |files| files.list(prefix.as_ref())).try_flatten_stream().boxed()
+        self.clone().list_files(prefix.cloned().unwrap_or_default()).try_flatten_stream().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {

@@ -1,8 +1,8 @@
 //! Finds out whether another history of the metadata has used a cluster's folder.
 //!
-//! Restored controllers, and a copy of a whole cluster, have the cluster's id and so its folder. They must not delete
-//! what the other history needs. So each history regularly writes a mark with its position. These are the only objects,
-//! besides the descriptions of topics, that are written more than once.
+//! Restored controllers, and a copy of a whole cluster, have the cluster's id and so its folder. They must
+//! not delete what the other history needs. So each history regularly writes a mark with its position. These
+//! are the only objects, besides the descriptions of topics, that are written more than once.
 
 use crate::TierError;
 use crate::encoding::{get_checked, put_checked};
@@ -23,34 +23,71 @@ const CONTESTED: u64 = u64::MAX;
 pub enum Users {
     /// Only this history. It may delete objects.
     OnlyThis,
-    /// An earlier leadership of this history has written its mark a short time ago. It may be an idle original, beside
-    /// which this cluster is a copy.
+    /// An earlier leadership of this history has written its mark a short time ago. It may be an idle
+    /// original, beside which this cluster is a copy.
     NotKnownYet,
     /// Another history has used the folder, until a user claims it.
     Others,
 }
 
-/// Writes the mark of this history, and looks at the others. `image` must be current. A mark counts as old after `quiet`,
-/// by the store's clock.
+/// Keeps the mark of this history current, together with the other brokers.
 ///
-/// With `is_contested`, the mark tells a copy of this cluster that it has been seen, even if this history has not changed
-/// since the copy was made.
-pub async fn mark(
+/// A broker writes the mark only if no other broker has written it since its previous round. Some stores
+/// allow only one write a second for a key, and a versioned bucket keeps every write.
+#[derive(Debug, Default)]
+pub struct Marker {
+    /// The mark at the end of the previous round.
+    previous: Option<ObjectMeta>,
+}
+
+impl Marker {
+    /// Writes the mark of this history if that is due, and looks at the others. `image` must be current. A
+    /// mark counts as old after `quiet`, by the store's clock.
+    ///
+    /// With `is_contested`, the mark tells a copy of this cluster that it has been seen, even if this history
+    /// has not changed since the copy was made.
+    pub async fn mark(
+        &mut self,
+        store: &dyn ObjectStore,
+        owner: &str,
+        image: &MetadataImage,
+        is_contested: bool,
+        quiet: Duration,
+    ) -> Result<Users, TierError> {
+        let own = key(owner, image);
+        let find_own = |marks: &[ObjectMeta]| marks.iter().find(|mark| mark.location == own).cloned();
+        let previous = self.previous.take();
+        let mut marks = list(store, owner).await?;
+        let found = find_own(&marks);
+        let is_renewed = previous.is_some() && found.is_some() && found != previous;
+        if is_contested || !is_renewed {
+            let version = if is_contested { CONTESTED } else { image.version().get() };
+            let written = put_checked(store, &own, version.to_be_bytes().to_vec()).await;
+            marks = list(store, owner).await?;
+            // The store may refuse a write because another broker writes at the same time.
+            if find_own(&marks) == found {
+                written?;
+            }
+        }
+        self.previous = find_own(&marks);
+        find_users(store, image, &own, marks, quiet).await
+    }
+}
+
+/// Reads all marks but `own`, and deletes the old ones of this history.
+async fn find_users(
     store: &dyn ObjectStore,
-    owner: &str,
     image: &MetadataImage,
-    is_contested: bool,
+    own: &Path,
+    marks: Vec<ObjectMeta>,
     quiet: Duration,
 ) -> Result<Users, TierError> {
-    let own = key(owner, image);
-    let version = if is_contested { CONTESTED } else { image.version().get() };
-    put_checked(store, &own, version.to_be_bytes().to_vec()).await?;
-    let marks = list(store, owner).await?;
-    let Some(now) = marks.iter().find(|mark| mark.location == own).map(|mark| mark.last_modified) else {
+    let Some(now) = marks.iter().find(|mark| mark.location == *own).map(|mark| mark.last_modified) else {
         return Ok(Users::NotKnownYet);
     };
-    let (mut users, mut old) = (Users::OnlyThis, Vec::new());
-    for mark in marks.into_iter().filter(|mark| mark.location != own) {
+    let mut users = Users::OnlyThis;
+    let mut old = Vec::new();
+    for mark in marks.into_iter().filter(|mark| mark.location != *own) {
         let version = match get_checked(store, &mark.location, |mut bytes| bytes.try_get_u64().ok()).await {
             Err(TierError::Missing(_)) => continue,
             Err(TierError::Damaged(_) | TierError::NewerFormat(_)) => return Ok(Users::Others),
@@ -67,12 +104,14 @@ pub async fn mark(
             false => users = Users::NotKnownYet,
         }
     }
-    crate::delete(store, old).await?;
+    if let Err(error) = crate::delete(store, old).await {
+        tracing::debug!(%error, "could not delete old marks; the next round tries again");
+    }
     Ok(users)
 }
 
-/// Removes the marks of all other histories and leaderships, and returns their number. One that still runs writes its
-/// mark again.
+/// Removes the marks of all other histories and leaderships, and returns their number. One that still runs
+/// writes its mark again.
 pub async fn claim(store: &dyn ObjectStore, owner: &str, image: &MetadataImage) -> Result<usize, TierError> {
     let own = key(owner, image);
     let others = Vec::from_iter(
@@ -112,4 +151,36 @@ fn name(position: Position, image: &MetadataImage) -> String {
     let hash = digest(&SHA256, &position.leadership.map_or([0; 16], |id| id.0));
     let hex = String::from_iter(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")));
     format!("{hex}-{}", image.recovered_at())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use object_store::memory::InMemory;
+
+    /// Lets each broker run one round, and returns the number of writes.
+    async fn round(store: &InMemory, brokers: &mut [Marker]) -> usize {
+        let mut writes = 0;
+        for broker in brokers {
+            let before = list(store, "a").await.unwrap();
+            let users = broker.mark(store, "a", &MetadataImage::new(), false, Duration::ZERO).await;
+            assert_eq!(users, Ok(Users::OnlyThis));
+            writes += usize::from(list(store, "a").await.unwrap() != before);
+        }
+        writes
+    }
+
+    #[tokio::test]
+    async fn one_broker_writes_the_mark_and_another_takes_over() {
+        let store = InMemory::new();
+        let mut brokers: [Marker; 5] = Default::default();
+        assert_eq!(round(&store, &mut brokers).await, 5);
+        for _ in 0..3 {
+            assert_eq!(round(&store, &mut brokers).await, 1);
+        }
+        // The last broker, which is the writer, stops.
+        for writes in [0, 1, 1] {
+            assert_eq!(round(&store, &mut brokers[..4]).await, writes);
+        }
+    }
 }

@@ -11,8 +11,13 @@
 //! Every byte is checked before it is used. A manifest or a page has its own checksum. It also has the checksum of each
 //! segment's index, and the index has those of the rest.
 
+mod blocks;
+mod bucket;
 mod bundle;
 mod cache;
+mod check;
+pub mod checkpoint;
+mod deletion;
 mod encoding;
 mod error;
 mod folder_store;
@@ -22,18 +27,23 @@ mod listing;
 mod location;
 mod manifest;
 mod object_writer;
+pub mod offsets_plan;
+mod partial_files;
 mod read;
 mod retention;
 pub mod schemas;
 mod segment;
+mod store_error;
 pub mod topics;
 mod upload;
 
 pub use bundle::{EndState, decode_aborted, encode_aborted};
+pub use check::{CheckError, check};
+pub use deletion::delete;
 pub use error::TierError;
 pub use keys::{Folder, SegmentId};
-pub use listing::{Listing, delete};
-pub use location::{LocationError, StoreLocation, check};
+pub use listing::Listing;
+pub use location::{LocationError, StoreLocation};
 pub use manifest::{Manifest, PAGE_SEGMENTS};
 pub use object_store::ObjectStore;
 pub use object_store::path::Path as Key;
@@ -46,8 +56,11 @@ pub use upload::{CHUNK_BYTES, upload};
 /// Decodes any bytes as each structure that the store holds, for the fuzzer.
 #[doc(hidden)]
 pub fn decode_all(bytes: &bytes::Bytes) {
+    let _ = (checkpoint::Checkpoint::decode(bytes.clone()), topics::decode_groups(bytes.clone()));
+    let _ = str::from_utf8(bytes).map(checkpoint::CheckpointId::parse);
+    let _ = blocks::BlockTable::decode(bytes.clone());
     let _ = (manifest::Root::decode(bytes.clone()), segment::decode_list(&mut bytes.clone()));
     let _ = (bundle::Index::decode(bytes.clone()), bundle::decode_aborted(bytes.clone()));
     let _ = (EndState::decode(bytes.clone()), topics::SavedTopic::decode(bytes.clone()));
-    let _ = str::from_utf8(bytes).map(|text| (text.parse::<StoreLocation>(), error::without_secrets(text)));
+    let _ = str::from_utf8(bytes).map(|text| (text.parse::<StoreLocation>(), store_error::of_text(text)));
 }

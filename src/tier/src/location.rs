@@ -1,28 +1,17 @@
-//! [`StoreLocation`]: where the object store is, how it is opened, and whether it works.
+//! [`StoreLocation`]: where the object store is, and how it is opened.
 
-use crate::TierError;
-use crate::error::without_secrets;
+use crate::bucket::{self, Cloud, Environment};
 use crate::folder_store::FolderStore;
-use futures_util::TryStreamExt;
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, ObjectStoreExt, ObjectStoreScheme, RetryConfig};
+use crate::store_error::explain;
+use object_store::{ObjectStore, ObjectStoreScheme};
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
 use url::Url;
 
 /// The options that a URL may have. Credentials are not among them, because URLs are shown and logged.
 const OPTIONS: [&str; 4] = ["region", "endpoint", "account_name", "virtual_hosted_style_request"];
-/// The maximum number of retries. The callers try again later, too.
-const RETRIES: usize = 3;
-/// After this time a request is not repeated.
-const RETRY_TIME: Duration = Duration::from_secs(10);
 
 /// A bucket with a prefix, or a folder. It has no credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,12 +53,11 @@ impl FromStr for StoreLocation {
             Ok(ObjectStoreScheme::Local) => {
                 url.to_file_path().map(StoreLocation::Folder).map_err(|()| wrong(FORMS))
             }
-            Ok(
-                ObjectStoreScheme::AmazonS3
-                | ObjectStoreScheme::GoogleCloudStorage
-                | ObjectStoreScheme::MicrosoftAzure,
-            ) => Ok(StoreLocation::Bucket(url)),
-            _ => Err(wrong(FORMS)),
+            _ => {
+                let cloud = Cloud::of(&url).ok_or_else(|| wrong(FORMS))?;
+                bucket::check_url(cloud, &url).map_err(|error| LocationError(error.to_string()))?;
+                Ok(StoreLocation::Bucket(url))
+            }
         }
     }
 }
@@ -84,68 +72,34 @@ impl fmt::Display for StoreLocation {
 }
 
 impl StoreLocation {
-    /// Makes the client of the store, with the cloud's usual credentials from the environment. Sends no request.
+    /// Makes the client of the store, with the cloud's usual credentials from the environment. Sends no
+    /// request. A wrong variable is no error here: each request then fails with
+    /// [`crate::TierError::Refused`].
     pub fn open(&self) -> Result<Arc<dyn ObjectStore>, LocationError> {
-        let opened = match self {
+        match self {
             // A folder is not created, because its file system may not be mounted.
             StoreLocation::Folder(path) if !path.is_dir() => {
-                return Err(LocationError(format!("{} is not a folder", path.display())));
+                Err(LocationError(format!("{} is not a folder", path.display())))
             }
             StoreLocation::Folder(path) => {
-                FolderStore::open(path).map(|store| Arc::new(store) as Arc<dyn ObjectStore>)
+                let store = FolderStore::open(path).map_err(|error| LocationError(explain(&error)))?;
+                Ok(Arc::new(store))
             }
-            StoreLocation::Bucket(url) => open_bucket(url),
-        };
-        opened.map_err(|error| LocationError(without_secrets(&error.to_string())))
-    }
-}
-
-fn open_bucket(url: &Url) -> object_store::Result<Arc<dyn ObjectStore>> {
-    // The HTTP client takes the provider of the process. It is no error if that is set already.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    let (scheme, prefix) = ObjectStoreScheme::parse(url)?;
-    let mut options = Vec::from_iter(url.query_pairs().into_owned());
-    if options.iter().any(|(key, value)| key == "endpoint" && value.starts_with("http://")) {
-        options.push(("allow_http".to_owned(), "true".to_owned()));
-    }
-    let retry = RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIME, ..RetryConfig::default() };
-    macro_rules! open {
-        ($Builder:ty) => {{
-            let mut builder = <$Builder>::from_env().with_url(url.as_str()).with_retry(retry);
-            for (key, value) in options {
-                builder = builder.with_config(key.parse()?, value);
-            }
-            Ok(Arc::new(PrefixStore::new(builder.build()?, prefix)))
-        }};
-    }
-    match scheme {
-        ObjectStoreScheme::GoogleCloudStorage => open!(GoogleCloudStorageBuilder),
-        ObjectStoreScheme::MicrosoftAzure => open!(MicrosoftAzureBuilder),
-        _ => open!(AmazonS3Builder),
-    }
-}
-
-/// Writes, reads, lists and deletes a small object in a cluster's folder. The error names the step that has failed.
-pub async fn check(store: &dyn ObjectStore, owner: &str, name: &str) -> Result<(), TierError> {
-    let folder = Path::from_iter([owner, "checks"]);
-    let key = folder.clone().join(name);
-    let failed = |step: &'static str| {
-        let key = key.clone();
-        move |error| match TierError::of_list(&key, error) {
-            TierError::Refused(why) => TierError::Refused(format!("cannot {step}: {why}")),
-            TierError::Unavailable(why) => TierError::Unavailable(format!("cannot {step}: {why}")),
-            other => other,
+            StoreLocation::Bucket(url) => Ok(Arc::new(bucket::open(url, &Environment::of_process()))),
         }
-    };
-    store.put(&key, name.to_owned().into()).await.map_err(failed("write an object"))?;
-    store.get_range(&key, 0..1).await.map_err(failed("read an object"))?;
-    store.list(Some(&folder)).try_next().await.map_err(failed("list objects"))?;
-    store.delete(&key).await.map_err(failed("delete an object"))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_option_that_fits_into_no_request_is_refused() {
+        for bad in ["s3://b?endpoint=host:9000", "s3://b?region=a%0A", "gs://b?region=a", "s3://{b}"] {
+            assert!(bad.parse::<StoreLocation>().is_err(), "{bad}");
+        }
+    }
 
     #[test]
     fn a_url_with_credentials_is_refused_and_not_repeated() {

@@ -1,5 +1,6 @@
 //! Shared parts of the tests: processes, gRPC clients, input data and checks.
 
+mod all_tiered;
 mod api;
 mod batches;
 mod certificates;
@@ -21,8 +22,10 @@ mod random;
 mod running_command;
 mod server;
 mod small_disk;
+mod store_proxy;
 mod transactional;
 
+pub use all_tiered::empty_disks;
 pub use api::{Api, fetch_request, records, refused, within};
 pub use batches::{batch, batch_of, reseal, stamped};
 pub use certificates::Certificates;
@@ -43,6 +46,7 @@ pub use random::Random;
 pub use running_command::RunningCommand;
 pub use server::Server;
 pub use small_disk::SmallDisk;
+pub use store_proxy::{StoreFault, StoreProxy, StoreRequest};
 pub use transactional::{Transactional, committed_values, repeated};
 
 /// Whether the tests are a release build. Their servers can then take a much higher load.

@@ -63,23 +63,11 @@ impl Store {
         .args(["-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock"])
         .args(kinds.zip(&ports).map(|(flag, port)| format!("{flag}={port}")));
         store.spawn(weed);
-        let (endpoint, admin) =
-            (format!("http://127.0.0.1:{}", ports[0]), format!("admin:{}", Store::SECRET));
-        let put = |path: &str, body: &str| {
-            let signed = [
-                "--aws-sigv4",
-                "aws:amz:us-east-1:s3",
-                "--user",
-                &admin,
-                "-H",
-                "x-amz-content-sha256: UNSIGNED-PAYLOAD",
-            ];
-            put(&format!("{endpoint}/{path}"), &[&signed[..], &["--data-binary", body]].concat())
-        };
+        let endpoint = format!("http://127.0.0.1:{}", ports[0]);
         // The port opens before the server can store an object. A small one would not show that.
         eventually("the S3 server works", || {
-            put("records", "");
-            put("records/ready", &"x".repeat(65_536)).then_some(())
+            put_as_admin(&format!("{endpoint}/records"), "");
+            put_as_admin(&format!("{endpoint}/records/ready"), &"x".repeat(65_536)).then_some(())
         });
         store.url = format!("s3://records/prefix?region=us-east-1&endpoint={endpoint}");
         store.keys = vec![
@@ -133,6 +121,19 @@ impl Store {
         own.iter().chain(&self.keys).map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
     }
 
+    /// Adds a variable to [`variables`](Store::variables), or replaces a credential.
+    pub fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.keys.retain(|(own, _)| *own != name);
+        self.keys.push((name, value.to_owned()));
+    }
+
+    /// Lets the S3 server's bucket keep the old versions of objects.
+    pub fn enable_versioning(&self) {
+        let (_, endpoint) = self.url.split_once("endpoint=").unwrap();
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        assert!(put_as_admin(&format!("{endpoint}/records?versioning="), enabled));
+    }
+
     /// Sends a signal to the server.
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(self.server.as_ref().expect("the store has a server")), signal).unwrap();
@@ -174,6 +175,16 @@ fn tool(name: &str) -> Command {
         .unwrap();
     assert!(found.status.success(), "{name} cannot be installed");
     Command::new(String::from_utf8(found.stdout).unwrap().trim())
+}
+
+/// Sends a signed PUT to the S3 server, and returns whether it has succeeded.
+fn put_as_admin(url: &str, body: &str) -> bool {
+    let admin = format!("admin:{}", Store::SECRET);
+    let unsigned = "x-amz-content-sha256: UNSIGNED-PAYLOAD";
+    put(
+        url,
+        &["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &admin, "-H", unsigned, "--data-binary", body],
+    )
 }
 
 /// Sends a PUT, and returns whether it has succeeded.

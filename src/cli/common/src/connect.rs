@@ -106,10 +106,14 @@ pub fn unconnected(global: &Global) -> impl FnOnce(ClientError) -> CliError {
 
 /// Converts the error of a request, and adds the hint for its code.
 pub fn refused(error: ClientError, topic: Option<&str>) -> CliError {
-    let hint = error
-        .code()
-        .filter(|_| !needs_more_than_a_rule(&error))
-        .and_then(|code| CliError::hint_for(code, topic));
+    let hint = match error.code() {
+        // Disks and the object store share this code.
+        Some(ErrorCode::StorageError) if error.to_string().contains("the object ") => {
+            Some("see thalweg cluster health, and docs/runbooks/object-store.md".to_owned())
+        }
+        Some(code) if !needs_more_than_a_rule(&error) => CliError::hint_for(code, topic),
+        _ => None,
+    };
     let failed = match error {
         ClientError::Config(error) => CliError::usage(error),
         error => CliError::failed(error),
@@ -126,4 +130,19 @@ fn needs_more_than_a_rule(error: &ClientError) -> bool {
     refusal.is_some_and(|refusal| {
         ["super user", "all rights"].iter().any(|words| refusal.message.contains(words))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thalweg_proto::ApiError;
+
+    #[test]
+    fn an_error_of_the_object_store_has_no_hint_about_the_disk() {
+        let shown = |message: &str| {
+            format!("{:?}", refused(ApiError::new(ErrorCode::StorageError, message).into(), None))
+        };
+        assert!(shown("the object store refuses the access").contains("object-store.md"));
+        assert!(shown("cannot write a segment").contains("free space"));
+    }
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use clap::builder::FalseyValueParser;
+use std::num::NonZeroU8;
 use std::time::Duration;
 use thalweg_broker::StoreConfig;
 use thalweg_cli_common::error::CliError;
@@ -22,6 +23,9 @@ pub struct StoreArgs {
     /// Memory for records that are read from the object store
     #[arg(long, env = "THALWEG_OBJECT_STORE_CACHE", value_name = "BYTES", default_value = "256MiB", value_parser = parse_bytes)]
     pub object_store_cache: u64,
+    /// How many partitions upload at the same time. Each needs up to 64 MiB of memory
+    #[arg(long, env = "THALWEG_OBJECT_STORE_UPLOADS", value_name = "N", default_value = "4")]
+    pub object_store_uploads: NonZeroU8,
     /// How often a partition looks for segments to upload. The offsets of groups are saved every sixth time. All brokers need
     /// the same value [default: 10s, and 1s for dev]
     #[arg(long, env = "THALWEG_OBJECT_STORE_INTERVAL", value_name = "TIME", value_parser = parse_duration)]
@@ -39,6 +43,7 @@ impl StoreArgs {
                 .map_err(|error| CliError::usage(format_args!("--object-store: {error}")))?,
             is_default: self.remote_storage_by_default,
             cache_bytes: usize::try_from(self.object_store_cache).unwrap_or(usize::MAX),
+            uploads: self.object_store_uploads.get().into(),
             interval: self.object_store_interval.unwrap_or(interval),
         })
     }

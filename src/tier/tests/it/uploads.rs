@@ -144,3 +144,16 @@ async fn an_upload_and_its_manifest_can_run_in_a_task() {
     });
     assert_eq!(task.await.unwrap().unwrap().end(), Offset(3));
 }
+
+#[tokio::test(start_paused = true)]
+async fn parts_are_sent_in_parallel_unless_they_are_slow() {
+    let partition = Partition::new(CHUNK_BYTES);
+    partition.fill(50, 900_000);
+    // Six parts and three other requests. The clock is simulated.
+    for (seconds, round_trips) in [(1, 6), (10, 9)] {
+        partition.store.requests().delay = Duration::from_secs(seconds);
+        let begun = tokio::time::Instant::now();
+        partition.upload(0, 50).await.unwrap();
+        assert_eq!(begun.elapsed().as_secs(), seconds * round_trips);
+    }
+}

@@ -1,0 +1,118 @@
+//! The HTTP client of a bucket, and its retries.
+//!
+//! Most requests fail quickly, because their callers report the error and try again. The requests of an
+//! upload are retried for longer: if one part fails for good, the whole segment must be sent again.
+
+use async_trait::async_trait;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    ReqwestConnector,
+};
+use object_store::{Certificate, ClientOptions, RetryConfig};
+use reqwest::{Method, StatusCode};
+use ring::rand::{SecureRandom, SystemRandom};
+use std::time::Duration;
+use thalweg_core::backoff::Backoff;
+use tokio::time::Instant;
+
+/// The maximum number of retries by `object_store`.
+const QUICK_RETRIES: usize = 3;
+/// After this time, `object_store` does not retry a request.
+const QUICK_RETRY_TIME: Duration = Duration::from_secs(10);
+/// How long a request of an upload is retried. It exceeds [`QUICK_RETRY_TIME`], so the two kinds of retries
+/// do not multiply.
+const UPLOAD_RETRY_TIME: Duration = Duration::from_secs(30);
+/// The minimum number of attempts for a request of an upload. A single timeout can use up the retry time.
+const UPLOAD_ATTEMPTS: u32 = 3;
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The endings of the keys that an upload writes. These objects never change, so a retry is always safe.
+const UPLOADED: [&str; 4] = [".log", ".bundle", ".manifest", ".page"];
+
+/// The retries that `object_store` makes for every request.
+pub(super) fn quick_retries() -> RetryConfig {
+    RetryConfig { max_retries: QUICK_RETRIES, retry_timeout: QUICK_RETRY_TIME, ..RetryConfig::default() }
+}
+
+/// Builds the HTTP clients for the store and for the services that issue credentials.
+#[derive(Debug)]
+pub(super) struct Connector {
+    /// The CAs to trust besides those of the machine.
+    pub private_cas: Vec<Certificate>,
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let options =
+            self.private_cas.iter().cloned().fold(options.clone(), ClientOptions::with_root_certificate);
+        let connector = ReqwestConnector::default();
+        let client = match connector.connect(&options) {
+            Ok(client) => client,
+            // The machine may have no CAs. Plain HTTP needs none, and HTTPS then reports an unknown issuer.
+            Err(_) => connector.connect(&options.with_no_system_certificates(true))?,
+        };
+        Ok(HttpClient::new(UploadRetries(client)))
+    }
+}
+
+/// Retries the requests of uploads, with exponential backoff.
+#[derive(Debug)]
+pub(super) struct UploadRetries(pub HttpClient);
+
+#[async_trait]
+impl HttpService for UploadRetries {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if !is_upload(&request) {
+            return self.0.execute(request).await;
+        }
+        let begun = Instant::now();
+        let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
+        let mut attempts = 0;
+        loop {
+            let result = self.send(request.clone()).await;
+            attempts += 1;
+            let is_exhausted = attempts >= UPLOAD_ATTEMPTS && begun.elapsed() >= UPLOAD_RETRY_TIME;
+            if is_exhausted || !is_transient(&result) {
+                return result;
+            }
+            tracing::debug!(path = request.uri().path(), attempts, "retrying a request of an upload");
+            tokio::time::sleep(backoff.next_pause(jitter())).await;
+        }
+    }
+}
+
+impl UploadRetries {
+    /// Sends a request once. S3 reports a timeout with the status 400, which this changes to 408.
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let response = self.0.execute(request).await?;
+        if response.status() != StatusCode::BAD_REQUEST {
+            return Ok(response);
+        }
+        let (mut head, body) = response.into_parts();
+        let body = body.bytes().await?;
+        if String::from_utf8_lossy(&body).contains("<Code>RequestTimeout</Code>") {
+            head.status = StatusCode::REQUEST_TIMEOUT;
+        }
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+fn is_upload(request: &HttpRequest) -> bool {
+    // The client for Google encodes dots.
+    let path = request.uri().path().replace("%2E", ".");
+    [Method::PUT, Method::POST].contains(request.method()) && UPLOADED.iter().any(|end| path.ends_with(end))
+}
+
+fn is_transient(result: &Result<HttpResponse, HttpError>) -> bool {
+    match result {
+        Ok(response) => matches!(response.status().as_u16(), 408 | 429 | 500 | 502 | 503 | 504),
+        // A refused connection or certificate means an outage, which is reported at once.
+        Err(error) => error.kind() != HttpErrorKind::Connect,
+    }
+}
+
+/// Returns a random number from 0 to 1.
+fn jitter() -> f64 {
+    let mut byte = [0];
+    SystemRandom::new().fill(&mut byte).map_or(0.0, |()| f64::from(byte[0]) / 256.0)
+}
