@@ -246,10 +246,23 @@ broker:
     # -- Its URL: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Empty: no store.
     url: ""
     # -- Secret whose keys become environment variables of the brokers, such as AWS_ACCESS_KEY_ID. Empty: the
-    # workload identity that serviceAccount.annotations names.
+    # workload identity of the brokers' ServiceAccount.
     credentialsSecret: ""
+    # -- Secret with ca.crt, for an S3 server whose certificate has a private CA.
+    caSecret: ""
+    # -- NetworkPolicyEgressRules for the brokers alone, with networkPolicy.egress.restricted: for the store,
+    # and for the token service of a workload identity.
+    egress: []
     # -- Whether new topics use the store, unless they are compacted or say otherwise.
     byDefault: false
+  # -- A ServiceAccount for the brokers alone, so that no other pod has their cloud identity.
+  serviceAccount:
+    # -- Whether to create it.
+    create: false
+    # -- Name. Empty: that of the brokers' StatefulSet if it is created, or else the ServiceAccount of all pods.
+    name: ""
+    # -- Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
+    annotations: {}
   # -- The Service for bootstrap: any broker can answer every call.
   service:
     # -- Type: ClusterIP, NodePort or LoadBalancer.

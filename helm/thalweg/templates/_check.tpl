@@ -103,11 +103,18 @@
 {{- $wrong = append $wrong "a port in broker.kafka is also another port of the broker: choose different ones" -}}
 {{- end -}}
 {{- $store := .Values.broker.objectStore | default dict -}}
-{{- if and (not $store.url) (or $store.credentialsSecret $store.byDefault) -}}
+{{- if and (not $store.url) (or $store.credentialsSecret $store.caSecret $store.egress $store.byDefault) -}}
 {{- $wrong = append $wrong "broker.objectStore has values but no store: set broker.objectStore.url" -}}
 {{- end -}}
-{{- if and $store.url .Values.networkPolicy.egress.restricted (not .Values.networkPolicy.egress.extra) -}}
-{{- $wrong = append $wrong "the brokers cannot reach the object store: allow it in networkPolicy.egress.extra" -}}
+{{- if and $store.url .Values.networkPolicy.egress.restricted (not (or $store.egress .Values.networkPolicy.egress.extra)) -}}
+{{- $wrong = append $wrong "the brokers cannot reach the object store: allow it in broker.objectStore.egress, and also the token service of a workload identity (see docs/guides/object-stores.md)" -}}
+{{- end -}}
+{{- if and $store.caSecret $store.url (not (hasPrefix "s3" $store.url)) -}}
+{{- $wrong = append $wrong "broker.objectStore.caSecret is only for s3://: set SSL_CERT_FILE in broker.extraEnv" -}}
+{{- end -}}
+{{- $account := .Values.broker.serviceAccount | default dict -}}
+{{- if and $account.annotations (not $account.create) -}}
+{{- $wrong = append $wrong "broker.serviceAccount.annotations needs broker.serviceAccount.create" -}}
 {{- end -}}
 {{- $http := include "thalweg.http" . | fromJson -}}
 {{- $taken := concat $ports (ternary (list (int $kafka.port)) list $kafka.enabled) (ternary (list (int $kafka.externalPort)) list $kafka.external) -}}

@@ -46,6 +46,15 @@ annotations:
 {{- end -}}
 {{- end -}}
 
+{{- define "thalweg.brokerServiceAccountName" -}}
+{{- $own := .Values.broker.serviceAccount | default dict -}}
+{{- if $own.create -}}
+{{- default (printf "%s-broker" (include "thalweg.fullname" .)) $own.name -}}
+{{- else -}}
+{{- default (include "thalweg.serviceAccountName" .) $own.name -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "thalweg.image" -}}
 {{- $registry := default .Values.image.registry .Values.global.image.registry -}}
 {{- $tag := default (default .Chart.AppVersion .Values.image.tag) .Values.global.image.tag -}}

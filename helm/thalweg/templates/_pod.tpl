@@ -17,7 +17,8 @@ annotations:
 {{- end -}}
 
 {{- define "thalweg.podSpec" -}}
-serviceAccountName: {{ .serviceAccountName | default (include "thalweg.serviceAccountName" .root) }}
+{{- $account := ternary "thalweg.brokerServiceAccountName" "thalweg.serviceAccountName" (eq .kind "broker") -}}
+serviceAccountName: {{ .serviceAccountName | default (include $account .root) }}
 automountServiceAccountToken: {{ hasKey . "serviceAccountName" }}
 # Without this, a Service named thalweg would set variables such as THALWEG_PORT.
 enableServiceLinks: false

@@ -196,6 +196,9 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if ne .kind "test" -}}
 {{- with .root.Values.telemetry.otlp.caSecret -}}{{- $_ := set $secrets "otlp-ca" . -}}{{- end -}}
 {{- end -}}
+{{- if eq .kind "broker" -}}
+{{- with (.root.Values.broker.objectStore | default dict).caSecret -}}{{- $_ := set $secrets "store-ca" . -}}{{- end -}}
+{{- end -}}
 {{- $secrets | toJson -}}
 {{- end -}}
 

@@ -95,5 +95,10 @@ spec:
       {{- end }}
     {{- end }}
   {{- include "thalweg.egress" $ | nindent 2 }}
+    {{- if and $egress.restricted (eq $kind "broker") }}
+    {{- with ($.Values.broker.objectStore | default dict).egress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    {{- end }}
 {{- end }}
 {{- end }}

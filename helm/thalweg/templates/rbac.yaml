@@ -25,6 +25,6 @@ roleRef:
   name: {{ .Release.Namespace }}-{{ include "thalweg.fullname" . }}-nodes
 subjects:
   - kind: ServiceAccount
-    name: {{ include "thalweg.serviceAccountName" . }}
+    name: {{ include "thalweg.brokerServiceAccountName" . }}
     namespace: {{ .Release.Namespace }}
 {{- end }}

@@ -151,6 +151,10 @@ spec:
             - name: THALWEG_OBJECT_STORE
               value: {{ quote . }}
             {{- end }}
+            {{- if $store.caSecret }}
+            - name: AWS_CA_BUNDLE
+              value: /etc/thalweg-store-ca/ca.crt
+            {{- end }}
             {{- if $store.byDefault }}
             - name: THALWEG_REMOTE_STORAGE_BY_DEFAULT
               value: "true"

@@ -1,0 +1,2 @@
+# says: needs broker.serviceAccount.create
+broker: {serviceAccount: {annotations: {note: mine}}}

@@ -1,0 +1,2 @@
+# says: caSecret is only for s3://
+broker: {objectStore: {url: "gs://records", caSecret: ca}}
