@@ -159,6 +159,12 @@ impl DiskSpace {
         Ok(())
     }
 
+    /// Whether `len` bytes of records fit, with a margin for the next ones.
+    pub fn has_room_for(&self, len: u64) -> bool {
+        let needed = len.saturating_add(2 * self.kept());
+        self.storage.available_bytes(&self.dir).ok().is_none_or(|available| available >= needed)
+    }
+
     /// Whether so little space is free that deleted partitions are removed without their usual delay.
     pub fn is_short(&self) -> bool {
         let mark = (self.capacity / SHORT_PART).min(SHORT_BYTES);

@@ -10,6 +10,7 @@ mod cleaner;
 mod committer;
 mod config;
 pub mod data_dir;
+mod deleted_logs;
 mod disk_space;
 mod disk_watch;
 pub mod dump;
@@ -56,7 +57,7 @@ pub use log::{
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,
     DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState, IsForeign, KnownTopicId, LogManager,
-    LogManagerConfig, LongWork, NewLog,
+    LogManagerConfig, LogToKeep, LongWork, NewLog,
 };
 pub use pool::{BufferPool, PooledBuffer};
 pub use producer_state::SequenceError;

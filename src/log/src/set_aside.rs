@@ -5,6 +5,7 @@
 //! a folder by itself. The file [`SET_ASIDE_NOTE`] in the folder has the data that is needed to use the
 //! folder again, and what was known about the topic.
 
+use crate::log::Log;
 use crate::meta_properties::{PropertiesError, escape, parse};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -15,9 +16,9 @@ use thalweg_core::{BrokerId, MetadataVersion, Offset, PartitionId, TopicId, Topi
 pub const SET_ASIDE_NOTE: &str = "set-aside.properties";
 
 /// The end of the name of a folder that was set aside.
-const SUFFIX: &str = "-set-aside";
+pub(crate) const SUFFIX: &str = "-set-aside";
 /// The longest file name in bytes.
-const MAX_NAME: usize = 255;
+pub(crate) const MAX_NAME: usize = 255;
 const VERSION: u32 = 0;
 /// The prefix of the keys with the topic's configuration.
 const CONFIG: &str = "config.";
@@ -37,6 +38,13 @@ pub struct SetAside {
     pub topic: Option<KnownTopic>,
     /// The offsets of its log. `None` if the folder does not have them. Then the whole log must be scanned.
     pub(crate) log: Option<LogOffsets>,
+}
+
+impl SetAside {
+    /// Whether the folder has lost all its records.
+    pub fn is_emptied(&self) -> bool {
+        self.log_bytes == 0 && self.log.is_none_or(|log| log.end > log.start)
+    }
 }
 
 /// A topic as it was last described by the metadata.
@@ -60,6 +68,22 @@ pub(crate) struct LogOffsets {
     pub start: Offset,
     pub end: Offset,
     pub high_watermark: Offset,
+    /// See [`Log::is_incomplete`].
+    pub is_incomplete: bool,
+}
+
+impl LogOffsets {
+    /// The offsets of a closed log.
+    pub fn of(log: &Log) -> LogOffsets {
+        let at = log.position();
+        let high_watermark = log.high_watermark();
+        LogOffsets {
+            start: at.log_start,
+            end: at.log_end,
+            high_watermark,
+            is_incomplete: log.is_incomplete(),
+        }
+    }
 }
 
 /// The content of a note.
@@ -70,21 +94,21 @@ pub(crate) struct Note {
     pub topic: Option<KnownTopic>,
 }
 
-/// `<topic>-<partition>.<32 hex digits>-set-aside`. The topic's name is cut if the folder name would be too
+/// `<topic>-<partition>.<32 hex digits><suffix>`. The topic's name is cut if the folder name would be too
 /// long.
-pub(crate) fn folder_name(partition: &TopicPartition, id: [u8; 16]) -> String {
+pub(crate) fn folder_name(partition: &TopicPartition, id: [u8; 16], suffix: &str) -> String {
     let mut tail = format!("-{}.", partition.partition);
     for byte in id {
         let _ = write!(tail, "{byte:02x}"); // writing to a String cannot fail
     }
-    tail.push_str(SUFFIX);
+    tail.push_str(suffix);
     let topic = partition.topic.as_str();
     format!("{}{tail}", &topic[..topic.len().min(MAX_NAME - tail.len())])
 }
 
-/// The partition in the name of a folder that was set aside. `None` for other folders.
-pub(crate) fn partition_of(folder: &str) -> Option<TopicPartition> {
-    let (partition, _) = folder.strip_suffix(SUFFIX)?.rsplit_once('.')?;
+/// The partition in a [`folder_name`] with this suffix. `None` for other folders.
+pub(crate) fn partition_of(folder: &str, suffix: &str) -> Option<TopicPartition> {
+    let (partition, _) = folder.strip_suffix(suffix)?.rsplit_once('.')?;
     partition.parse().ok()
 }
 
@@ -98,10 +122,11 @@ impl Note {
         let mut add = |key: &str, value: &dyn std::fmt::Display| {
             let _ = writeln!(text, "{key}={}", escape(&value.to_string()));
         };
-        if let Some(LogOffsets { start, end, high_watermark }) = &self.log {
+        if let Some(LogOffsets { start, end, high_watermark, is_incomplete }) = &self.log {
             add("log.start", start);
             add("log.end", end);
             add("high.watermark", high_watermark);
+            add("incomplete", is_incomplete);
         }
         if let Some(topic) = &self.topic {
             let replicas: Vec<String> = topic.replicas.iter().map(BrokerId::to_string).collect();
@@ -134,6 +159,7 @@ impl Note {
                     start: Offset(values.number("log.start")?),
                     end: Offset(values.number("log.end")?),
                     high_watermark: Offset(values.number("high.watermark")?),
+                    is_incomplete: values.number("incomplete").unwrap_or(false),
                 };
                 let in_order = Offset::ZERO <= log.start && log.start <= log.end;
                 Some(log).filter(|_| in_order)
@@ -164,7 +190,12 @@ mod tests {
     fn note() -> Note {
         Note {
             partition: TopicPartition::new(TopicName::new("orders").unwrap(), PartitionId(3)),
-            log: Some(LogOffsets { start: Offset(5), end: Offset(90), high_watermark: Offset(88) }),
+            log: Some(LogOffsets {
+                start: Offset(5),
+                end: Offset(90),
+                high_watermark: Offset(88),
+                is_incomplete: true,
+            }),
             topic: Some(KnownTopic {
                 known_at: MetadataVersion(130),
                 internal: false,
@@ -200,13 +231,13 @@ mod tests {
     fn no_version_opens_or_deletes_such_a_folder() {
         for len in [1, 200, 249] {
             let topic = TopicName::new(&"x".repeat(len)).unwrap();
-            let name = folder_name(&TopicPartition::new(topic, PartitionId(12345)), [0xab; 16]);
+            let name = folder_name(&TopicPartition::new(topic, PartitionId(12345)), [0xab; 16], SUFFIX);
             assert!(name.len() <= MAX_NAME && name.parse::<TopicPartition>().is_err(), "{name}");
             assert!(!name.ends_with("-delete"));
-            assert_eq!(partition_of(&name).unwrap().partition, PartitionId(12345));
+            assert_eq!(partition_of(&name, SUFFIX).unwrap().partition, PartitionId(12345));
         }
         for other in ["t-0", "t-0.ab-delete", "notes-set-aside", "a.b-set-aside"] {
-            assert_eq!(partition_of(other), None, "{other}");
+            assert_eq!(partition_of(other, SUFFIX), None, "{other}");
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::checkpoint::{
 use crate::cleaner::Syncs;
 use crate::committer::{Callback, CommitQueue};
 use crate::data_dir;
+use crate::deleted_logs::DeletedLogs;
 use crate::disk_space::DiskSpace;
 use crate::disk_watch::DiskWatch;
 use crate::error::{ReadError, StorageError};
@@ -43,6 +44,7 @@ pub(crate) struct Volume {
     pub reclaimer: Reclaimer,
     pub journal: Journal,
     pub disk_space: DiskSpace,
+    pub deleted_logs: DeletedLogs,
     pub watch: DiskWatch,
     pub first_batches: SegmentCheckpoint<FirstBatch>,
     /// Runs work that takes long, for a reader. Not set: the work is called directly.
@@ -96,6 +98,7 @@ impl Volume {
             reclaimer,
             journal,
             disk_space,
+            deleted_logs: DeletedLogs::default(),
             watch: DiskWatch::default(),
             file_room: Arc::default(),
             failure,
@@ -109,6 +112,14 @@ impl Volume {
             damage_callback: OnceLock::new(),
             registry: Registry::default(),
             checkpoints,
+        })
+    }
+
+    /// Takes disk space for `len` bytes of records. The records of deleted topics make room if necessary.
+    pub fn take_space(&self, len: u64) -> std::io::Result<()> {
+        self.disk_space.take(len).or_else(|_| {
+            self.deleted_logs.free_until(&*self.storage, || self.disk_space.has_room_for(len));
+            self.disk_space.take(len)
         })
     }
 

@@ -86,6 +86,7 @@ impl Group {
             return Err(unstable(at));
         }
         let mut changes = self.forget_offsets(|_, _| true);
+        changes.extend(self.replaced.keys().map(|(id, partition)| Change::Replaced(*id, *partition, None)));
         changes.push(Change::Group(None));
         Ok(changes)
     }

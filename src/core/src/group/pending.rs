@@ -141,9 +141,9 @@ impl PendingOffsets {
 }
 
 impl Group {
-    /// The number of committed and pending offsets.
+    /// The number of committed, pending and replaced offsets.
     pub fn offset_count(&self) -> usize {
-        self.offsets.len() + self.pending.len()
+        self.offsets.len() + self.pending.len() + self.replaced.len()
     }
 
     /// Commits the offset of one partition as a part of a transaction. The same rules apply as for

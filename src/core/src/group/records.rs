@@ -32,6 +32,7 @@ const TARGET_KEY: i16 = 102;
 const CURRENT_KEY: i16 = 103;
 const PENDING_KEY: i16 = 104;
 const CLASSIC_KEY: i16 = 105;
+const REPLACED_KEY: i16 = 106;
 const VALUE_FORMAT: u8 = 1;
 
 /// A decoded record of a group. A change to `None` deletes what the key names.
@@ -50,6 +51,8 @@ pub enum Change {
     Offset(TopicName, PartitionId, Option<CommittedOffset>),
     /// An offset that is part of an open transaction.
     Pending(TopicName, PartitionId, Option<PendingOffset>),
+    /// An offset of a deleted topic whose name a new topic has taken.
+    Replaced(TopicId, PartitionId, Option<CommittedOffset>),
     /// The state of the group itself.
     Group(Option<GroupValue>),
     /// A member and its subscription.
@@ -132,6 +135,10 @@ impl GroupRecord {
             Change::Pending(topic, partition, value) => {
                 (partition_key(PENDING_KEY, topic, partition), value.as_ref().map(pack))
             }
+            Change::Replaced(topic, partition, value) => {
+                let place = [&topic.0[..], &partition.get().to_be_bytes()[..]].concat();
+                (key(REPLACED_KEY, &|key| key.extend(&place)), value.as_ref().map(encode_offset))
+            }
             Change::Group(value) => (key(GROUP_KEY, &|_| {}), value.as_ref().map(pack)),
             Change::Classic(value) => (key(CLASSIC_KEY, &|_| {}), value.as_deref().map(pack)),
             Change::Member(member, value) => (member_key(MEMBER_KEY, member), value.as_ref().map(pack)),
@@ -151,7 +158,16 @@ impl GroupRecord {
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<GroupRecord, RecordError> {
         let mut key = Reader::new(key);
         let kind = i16::from_be_bytes(key.take()?);
-        let known = [OFFSET_KEY, GROUP_KEY, MEMBER_KEY, TARGET_KEY, CURRENT_KEY, PENDING_KEY, CLASSIC_KEY];
+        let known = [
+            OFFSET_KEY,
+            GROUP_KEY,
+            MEMBER_KEY,
+            TARGET_KEY,
+            CURRENT_KEY,
+            PENDING_KEY,
+            CLASSIC_KEY,
+            REPLACED_KEY,
+        ];
         if !known.contains(&kind) {
             return Err(RecordError::UnknownKind(kind));
         }
@@ -166,6 +182,11 @@ impl GroupRecord {
                 } else {
                     Change::Pending(topic, partition, value.map(unpack).transpose()?)
                 }
+            }
+            REPLACED_KEY => {
+                let topic = TopicId(key.take()?);
+                let partition = PartitionId(i32::from_be_bytes(key.take()?));
+                Change::Replaced(topic, partition, value.map(decode_offset).transpose()?)
             }
             CLASSIC_KEY => Change::Classic(value.map(unpack).transpose()?.map(Arc::new)),
             GROUP_KEY => Change::Group(value.map(unpack).transpose()?),
@@ -331,6 +352,8 @@ mod tests {
         };
         let changes = [
             offset().change,
+            Change::Replaced(TopicId([9; 16]), PartitionId(2), Some(pending.offset.clone())),
+            Change::Replaced(TopicId([9; 16]), PartitionId(2), None),
             Change::Offset(TopicName::new("t").unwrap(), PartitionId(0), None),
             Change::Pending(TopicName::new("t").unwrap(), PartitionId(2), Some(pending)),
             Change::Pending(TopicName::new("t").unwrap(), PartitionId(0), None),

@@ -26,6 +26,12 @@ impl Group {
             Change::Pending(topic, partition, pending) => {
                 self.pending.set((topic.clone(), *partition), pending.clone());
             }
+            Change::Replaced(topic, partition, Some(offset)) => {
+                self.replaced.insert((*topic, *partition), offset.clone());
+            }
+            Change::Replaced(topic, partition, None) => {
+                self.replaced.remove(&(*topic, *partition));
+            }
             Change::Group(Some(value)) => {
                 self.epoch = value.epoch;
                 self.target_epoch = value.target_epoch;

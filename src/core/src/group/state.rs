@@ -35,6 +35,8 @@ pub struct Group {
     pub offsets: BTreeMap<(TopicName, PartitionId), CommittedOffset>,
     /// The offsets that are part of open transactions.
     pub pending: PendingOffsets,
+    /// The offsets of deleted topics whose names new topics have taken. They return with an undelete.
+    pub replaced: BTreeMap<(TopicId, PartitionId), CommittedOffset>,
     /// The time since which the group has had no members. Offsets expire relative to this time.
     pub empty_since: Option<Timestamp>,
     /// The last stored generation of members with Kafka's classic protocol. `None` if there are none.

@@ -3,6 +3,7 @@
 
 use super::command::Command;
 use super::counts::PartitionCounts;
+use super::deleted::{DeletedTopic, DeletedTopics, GracePeriod};
 use super::features::FeatureLevels;
 use super::history::Leadership;
 use super::image::{BrokerRegistration, Endpoint, MetadataImage, PartitionImage, TopicImage};
@@ -40,6 +41,7 @@ const SHORT_ARRAY: u8 = 0x90;
 const MAX_SHORT_LEN: u8 = 0x0f;
 const ARRAY_16: u8 = 0xdc;
 const ARRAY_32: u8 = 0xdd;
+const MAP_16: u8 = 0xde;
 
 /// The bytes are not a valid command or image of this version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -128,15 +130,7 @@ pub fn encode_image_parts(image: MetadataImage) -> impl Iterator<Item = Vec<u8>>
         let mut part = head.take().unwrap_or_default();
         let before = last.take();
         for topic in image.topics_after(before.as_ref().map_or("", |before| before.as_str())) {
-            let stored = StoredTopic {
-                id: topic.id,
-                name: topic.name.clone(),
-                internal: topic.internal,
-                overrides: Arc::clone(&topic.overrides),
-                partitions: topic.partitions.clone(),
-                configured: topic.configured,
-            };
-            msgpack::write(&mut part, &stored);
+            msgpack::write(&mut part, &StoredTopic::of(topic));
             last = Some(topic.name.clone());
             if part.len() >= IMAGE_PART_BYTES {
                 return Some(part);
@@ -172,12 +166,15 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             access: image.access.to_stored(),
             owners_key: image.owners_key,
             to_purge: &image.to_purge,
+            deleted: image.deleted_topics().map(|deleted| StoredDeletedTopic::of(deleted)).collect(),
         },
     );
     // A map of up to 15 fields begins with one byte, which holds their number.
     let fields = (first[0] & MAX_SHORT_LEN) + 1 + (rest[0] & MAX_SHORT_LEN);
-    debug_assert!(fields <= MAX_SHORT_LEN);
-    let mut head = vec![IMAGE_FORMAT, SHORT_MAP | fields];
+    let mut head = match fields {
+        ..=MAX_SHORT_LEN => vec![IMAGE_FORMAT, SHORT_MAP | fields],
+        _ => vec![IMAGE_FORMAT, MAP_16, 0, fields],
+    };
     head.extend_from_slice(&first[1..]);
     msgpack::write(&mut head, &"topics");
     let count = image.topics.len();
@@ -211,16 +208,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
     for topic in stored.topics {
         counts.add(&topic.partitions);
         topic_names.insert(topic.id, topic.name.clone());
-        let topic = TopicImage {
-            id: topic.id,
-            name: topic.name,
-            partitions: topic.partitions,
-            config: Arc::new(TopicConfig::resolve_lossy(&topic.overrides)),
-            overrides: topic.overrides,
-            internal: topic.internal,
-            configured: topic.configured,
-        };
-        topics.insert(topic.name.clone(), Arc::new(topic));
+        topics.insert(topic.name.clone(), Arc::new(topic.into_image()));
     }
     let (coordinator_count, lease_count) = (stored.coordinators.len(), stored.leases.len());
     let coordinators: BTreeMap<_, _> = stored.coordinators.into_iter().map(|one| (one.id, one)).collect();
@@ -231,6 +219,10 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         || leases.len() != lease_count
     {
         return Err(CodecError::Malformed("an entry occurs twice".to_owned()));
+    }
+    let mut deleted = DeletedTopics::default();
+    for StoredDeletedTopic { topic, version, grace } in stored.deleted {
+        deleted.insert(DeletedTopic { topic: Arc::new(topic.into_image()), version, grace });
     }
     let image = MetadataImage {
         version: stored.version,
@@ -249,6 +241,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         access: AccessImage::from_stored(stored.access),
         owners_key: stored.owners_key,
         to_purge: Arc::new(stored.to_purge),
+        deleted,
     };
     invariants::check(&image)?;
     Ok(image)
@@ -279,6 +272,8 @@ struct StoredImage {
     owners_key: Option<[u8; 16]>,
     #[serde(default)]
     to_purge: BTreeSet<TopicId>,
+    #[serde(default)]
+    deleted: Vec<StoredDeletedTopic>,
 }
 
 /// The fields of [`StoredImage`] before the topics.
@@ -309,13 +304,15 @@ struct LastFields<'a> {
     owners_key: Option<[u8; 16]>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     to_purge: &'a BTreeSet<TopicId>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deleted: Vec<StoredDeletedTopic>,
 }
 
 fn is_empty(leaderships: &Arc<Vec<Leadership>>) -> bool {
     leaderships.is_empty()
 }
 
-fn is_zero(version: &MetadataVersion) -> bool {
+pub(super) fn is_zero(version: &MetadataVersion) -> bool {
     *version == MetadataVersion(0)
 }
 
@@ -328,6 +325,53 @@ struct StoredTopic {
     partitions: Vec<Arc<PartitionImage>>,
     #[serde(default, skip_serializing_if = "is_zero")]
     configured: MetadataVersion,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_offsets: bool,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    offsets_recovered: MetadataVersion,
+}
+
+impl StoredTopic {
+    fn of(topic: &TopicImage) -> StoredTopic {
+        StoredTopic {
+            id: topic.id,
+            name: topic.name.clone(),
+            internal: topic.internal,
+            overrides: Arc::clone(&topic.overrides),
+            partitions: topic.partitions.clone(),
+            configured: topic.configured,
+            awaits_offsets: topic.awaits_offsets,
+            offsets_recovered: topic.offsets_recovered,
+        }
+    }
+
+    fn into_image(self) -> TopicImage {
+        TopicImage {
+            id: self.id,
+            name: self.name,
+            partitions: self.partitions,
+            config: Arc::new(TopicConfig::resolve_lossy(&self.overrides)),
+            overrides: self.overrides,
+            internal: self.internal,
+            configured: self.configured,
+            awaits_offsets: self.awaits_offsets,
+            offsets_recovered: self.offsets_recovered,
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredDeletedTopic {
+    topic: StoredTopic,
+    version: MetadataVersion,
+    grace: GracePeriod,
+}
+
+impl StoredDeletedTopic {
+    fn of(deleted: &DeletedTopic) -> StoredDeletedTopic {
+        let topic = StoredTopic::of(&deleted.topic);
+        StoredDeletedTopic { topic, version: deleted.version, grace: deleted.grace }
+    }
 }
 
 fn encode<T: Serialize>(format: u8, value: &T) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! The commands that change the metadata, and their responses. The Raft log stores commands with their field
 //! names. So a field must never be renamed, and a new field needs a default.
 
+use super::deleted::Deletion;
 use super::history::LeadershipId;
 use super::image::Endpoint;
 use super::tier::TierChange;
@@ -30,7 +31,7 @@ pub enum Command {
     UnregisterBroker(BrokerRef),
     /// Creates a topic.
     CreateTopic(CreateTopic),
-    /// Deletes a topic.
+    /// Deletes a topic without a grace period.
     DeleteTopic(DeleteTopic),
     /// Adds partitions to a topic.
     CreatePartitions(CreatePartitions),
@@ -80,6 +81,8 @@ pub enum Command {
     SkipProducerIds(i64),
     /// Changes what is known about the records in the object store.
     Tier(TierChange),
+    /// Deletes a topic with a grace period, or changes such a deleted topic.
+    Deletion(Deletion),
 }
 
 /// See [`Command::InitCluster`].
@@ -434,6 +437,9 @@ pub struct RecoveredPartition {
     pub leader: BrokerId,
     /// The new leader epoch. Higher than every epoch in the replicas' logs.
     pub leader_epoch: LeaderEpoch,
+    /// Whether too few replicas have an intact log to rule out a loss. Ignored below feature level 19.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_lack_records: bool,
 }
 
 /// See [`Recovery::Restore`]. If a topic with this id exists, only its missing partitions are added.

@@ -12,6 +12,7 @@
 
 use super::command::{BrokerRef, Command, CoordinatorRef, FinalizeFeatureLevel, Refusal, Response};
 use super::image::{FEATURE_LEVEL, MetadataImage};
+use super::tier::TierChange;
 use crate::ErrorCode;
 use crate::access::{AccessChange, AccessRestore};
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,16 @@ pub const DELAYS_LEVEL: u16 = 18;
 /// The first feature level at which a credential stores who has issued it.
 pub const ISSUERS_LEVEL: u16 = 19;
 
+/// The first feature level at which deleted topics have a grace period.
+pub const UNDELETE_LEVEL: u16 = 19;
+
+/// The first feature level at which the metadata notes that a shard may have lost records, and at which the
+/// schema registry remembers permanent deletions and skipped ids.
+pub const SHARD_LOSS_LEVEL: u16 = 19;
+
+/// The first feature level at which groups wait for their offsets from the object store.
+pub const AWAITED_OFFSETS_LEVEL: u16 = 19;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -100,7 +111,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "the schema registry, and access rules for its subjects",
     "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
     "records can be delayed, and a write can expect an offset",
-    "a credential stores who has issued it",
+    "a credential stores who has issued it; groups wait for their saved offsets; deleted topics can be undeleted; a lost schema registry is restored",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -211,7 +222,11 @@ impl Command {
             }
             Command::ChangeAccess(_) => ACCESS_LEVEL,
             Command::SkipProducerIds(_) => DISTINCT_PRODUCER_IDS_LEVEL,
+            Command::Tier(TierChange::OffsetsRestored(_) | TierChange::OffsetsRecovered { .. }) => {
+                AWAITED_OFFSETS_LEVEL
+            }
             Command::Tier(_) => TIER_LEVEL,
+            Command::Deletion(_) => UNDELETE_LEVEL,
             Command::RestoreAccess(_) => ACCESS_RESTORE_LEVEL,
             // This command comes before the level that it sets. The proposer has checked that every process
             // supports that level.

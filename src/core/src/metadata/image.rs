@@ -1,6 +1,7 @@
 //! The cluster's metadata at one version: an immutable value that is cheap to clone.
 
 use super::counts::PartitionCounts;
+use super::deleted::DeletedTopics;
 use super::history::Leadership;
 use super::limits::MAX_HOST_LEN;
 pub use super::partition::PartitionImage;
@@ -150,6 +151,10 @@ pub struct TopicImage {
     /// The version at which the configuration was changed last; 0 if it has not changed since feature level
     /// 3.
     pub configured: MetadataVersion,
+    /// Whether a restore has created the topic, and has not committed the offsets of its groups yet.
+    pub awaits_offsets: bool,
+    /// Offsets that were lost up to this version are recovered from the object store, or were never there.
+    pub offsets_recovered: MetadataVersion,
 }
 
 impl TopicImage {
@@ -204,6 +209,7 @@ pub struct MetadataImage {
     pub(super) access: AccessImage,
     pub(super) owners_key: Option<[u8; 16]>,
     pub(super) to_purge: Arc<BTreeSet<TopicId>>,
+    pub(super) deleted: DeletedTopics,
 }
 
 impl MetadataImage {
@@ -237,7 +243,7 @@ impl MetadataImage {
         self.owners_key.as_ref()
     }
 
-    /// The deleted topics that may still have objects in the store.
+    /// The deleted topics that cannot be undeleted, and may still have objects in the store.
     pub fn topics_to_purge(&self) -> &BTreeSet<TopicId> {
         &self.to_purge
     }

@@ -61,6 +61,10 @@ pub fn check(image: &MetadataImage) -> Result<(), Violation> {
         ensure!(topic.id != TopicId::default(), "topic {name} has no id");
         check_topic(image, topic)?;
     }
+    ensure!(image.deleted.excess().is_none(), "too many deleted topics are kept");
+    for topic in image.deleted_topics().map(|deleted| &deleted.topic) {
+        ensure!(image.topic_by_id(topic.id).is_none(), "the deleted topic {} exists", topic.name);
+    }
     let mut counts = PartitionCounts::default();
     image.topics().for_each(|topic| counts.add(&topic.partitions));
     ensure!(counts == image.counts, "the partitions add up to {counts:?}, not {:?}", image.counts);

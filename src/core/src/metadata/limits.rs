@@ -61,3 +61,7 @@ pub(super) const fn sizes_at(feature_level: u16) -> (usize, usize) {
 
 /// The most deleted topics whose objects wait for their deletion. The objects of further ones stay in the store.
 pub const MAX_TOPICS_TO_PURGE: usize = 200_000;
+/// The maximum number of deleted topics that can be undeleted.
+pub const MAX_DELETED_TOPICS: usize = 10_000;
+/// The maximum number of partitions of those topics.
+pub const MAX_DELETED_PARTITIONS: usize = 50_000;

@@ -9,10 +9,12 @@
 //! seeds, and puts them into the command.
 
 mod apply;
+mod awaited_offsets;
 pub mod balance;
 pub mod codec;
 pub mod command;
 mod counts;
+pub mod deleted;
 mod election;
 pub mod election_count;
 pub mod features;
@@ -32,6 +34,7 @@ mod tests;
 pub mod tier;
 
 pub use apply::{apply, dry_run};
+pub use awaited_offsets::OffsetsWait;
 pub use command::{Command, Refusal, Response};
 pub use counts::{BrokerCounts, PartitionCounts};
 pub use features::FeatureLevels;

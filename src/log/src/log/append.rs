@@ -293,7 +293,7 @@ impl Log {
         len: u64,
     ) -> Result<(), StorageError> {
         let disk_space = &self.volume.disk_space;
-        disk_space.take(len).map_err(|err| self.disk_full_error(segment, err))?;
+        self.volume.take_space(len).map_err(|err| self.disk_full_error(segment, err))?;
         // A reservation can wait for the disk, which may be busy with cached writes. See `next_segment.rs`.
         if disk_space.is_ample() && !config.write_caching {
             segment.reserve_for(len, config);

@@ -37,6 +37,7 @@ impl LogManager {
     /// stable when this returns. Each partition may occur only once.
     pub fn get_or_create_many(&self, wanted: &[NewLog], now: Timestamp) -> Vec<Opened> {
         let _changes = self.changes.lock();
+        self.undelete_many(wanted, now);
         let mut answers: Vec<Option<Opened>> = wanted.iter().map(|_| None).collect();
         let mut new: Vec<(usize, &DataDir)> = Vec::new();
         let mut load: Vec<usize> = self.dirs.iter().map(|dir| dir.volume.log_count()).collect();
@@ -46,9 +47,7 @@ impl LogManager {
                 .min_by_key(|at| load[*at]);
             match emptiest {
                 // Partitions that already have a log or a folder are handled one by one.
-                Some(at)
-                    if self.is_free(&log.partition) && !self.has_set_aside(log.topic_id, &log.partition) =>
-                {
+                Some(at) if self.is_free(&log.partition) && !self.has_renamed_folder(log) => {
                     load[at] += 1;
                     new.push((i, &self.dirs[at]));
                 }
@@ -74,8 +73,14 @@ impl LogManager {
         self.get_or_create_locked(&log.partition, log.topic_id, log.config.clone(), now)
     }
 
+    /// Whether the log was set aside, or kept after the deletion of its topic.
+    fn has_renamed_folder(&self, log: &NewLog) -> bool {
+        self.has_set_aside(log.topic_id, &log.partition)
+            || log.topic_id.is_some_and(|id| self.has_deleted_folder(id, log.partition.partition))
+    }
+
     /// Whether there is neither a log nor a folder with the partition's name.
-    fn is_free(&self, partition: &TopicPartition) -> bool {
+    pub(super) fn is_free(&self, partition: &TopicPartition) -> bool {
         let name = partition.to_string();
         let is_there = |dir: &DataDir| self.storage.exists(&dir.path().join(&name)).unwrap_or(true);
         let is_lost = self.missing.lock().contains_key(partition);

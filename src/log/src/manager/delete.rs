@@ -8,6 +8,7 @@ use crate::error::StorageError;
 use crate::log::Log;
 use crate::reclaim::{self, Reclaimer};
 use crate::segment::LOG_EXTENSION;
+use crate::set_aside::{MAX_NAME, folder_name};
 use crate::storage::{OpenMode, Storage};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,8 +17,6 @@ use thalweg_core::{Timestamp, TopicPartition};
 
 /// The end of the folder name of a deleted partition.
 const SUFFIX: &str = "-delete";
-/// The longest file name in bytes.
-const MAX_NAME: usize = 255;
 
 /// The time between two attempts to delete a folder, in milliseconds.
 const RETRY_MS: i64 = 60_000;
@@ -46,14 +45,7 @@ pub(super) fn is_deleted_name(name: &str) -> bool {
 /// `<topic>-<partition>.<32 hex digits>-delete`. The topic's name is cut if the folder name would be too
 /// long, as in Kafka.
 pub(super) fn deleted_name(partition: &TopicPartition, id: [u8; 16]) -> String {
-    use std::fmt::Write;
-    let mut tail = format!("-{}.", partition.partition);
-    for byte in id {
-        let _ = write!(tail, "{byte:02x}"); // writing to a String cannot fail
-    }
-    tail.push_str(SUFFIX);
-    let topic = partition.topic.as_str();
-    format!("{}{tail}", &topic[..topic.len().min(MAX_NAME - tail.len())])
+    folder_name(partition, id, SUFFIX)
 }
 
 /// Deletes everything in a folder, and keeps the folder.

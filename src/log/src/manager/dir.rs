@@ -19,7 +19,7 @@ use thalweg_core::{BrokerEpoch, Offset};
 
 /// With fewer logs than this, each one is synced by itself. The sync of a batch covers the whole file system,
 /// including the writes of other programs.
-const MIN_BATCH: usize = 64;
+pub(super) const MIN_BATCH: usize = 64;
 
 pub(super) struct DataDir {
     pub volume: Arc<Volume>,
@@ -168,7 +168,7 @@ impl DataDir {
         epoch: Option<BrokerEpoch>,
         threads: usize,
     ) -> Result<(), StorageError> {
-        self.close_all(threads)?;
+        self.close_some(self.volume.logs(), threads)?;
         self.volume.check()?;
         self.volume.write_log_starts()?;
         self.volume.write_high_watermarks()?;
@@ -184,11 +184,11 @@ impl DataDir {
         Ok(())
     }
 
-    /// Closes all logs, even if one fails. Returns the first error.
-    fn close_all(&self, threads: usize) -> Result<(), StorageError> {
+    /// Closes these logs, even if one fails. Returns the first error.
+    pub fn close_some(&self, logs: Vec<Arc<Log>>, threads: usize) -> Result<(), StorageError> {
         // A batch covers one file system.
         let (linked, logs): (Vec<_>, Vec<_>) =
-            self.volume.logs().into_iter().partition(|log| self.volume.storage.is_link(&log.dir()));
+            logs.into_iter().partition(|log| self.volume.storage.is_link(&log.dir()));
         let linked = for_all(&linked, threads, |log| log.close());
         linked.and(self.close_together(&logs, threads))
     }

@@ -39,6 +39,8 @@ impl LogManager {
         }
         self.retry_deletes();
         self.delete_folders_in(path, now.steady);
+        // All of them, because the free space that the disk reports ignores quotas.
+        dir.volume.deleted_logs.free_until(&*self.storage, || false);
         for log in dir.volume.logs() {
             log.release_reserved();
             if let Err(err) = log.apply_retention(now) {

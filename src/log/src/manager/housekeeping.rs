@@ -150,5 +150,6 @@ impl LogManager {
         }
         self.retry_deletes();
         self.delete_folders(now);
+        self.free_deleted();
     }
 }

@@ -10,6 +10,7 @@ mod failed_disks;
 mod housekeeping;
 mod open;
 mod set_aside_logs;
+mod undelete;
 
 use crate::committer::Committer;
 use crate::config::LogConfig;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, Offset, TopicId, TopicPartition};
+pub use undelete::LogToKeep;
 
 /// Free read buffers that are kept for reuse, in bytes.
 pub const DEFAULT_FREE_BUFFER_BYTES: usize = 32 << 20;

@@ -10,6 +10,7 @@ use crate::checkpoint::{
 use crate::committer::Committer;
 use crate::config::LogConfig;
 use crate::data_dir;
+use crate::deleted_logs;
 use crate::error::{OpenError, StorageError};
 use crate::journal::{JournalContent, JournaledRecords};
 use crate::log::{Log, OpenLog};
@@ -81,7 +82,11 @@ impl LogManager {
             });
         }
         let clock_lag = Mutex::new(ClockLag::open(&*storage, &dirs));
-        let set_aside = set_aside_logs::find(&*storage, &dirs)?;
+        let set_aside = set_aside_logs::find(&*storage, &dirs, set_aside::SUFFIX)?;
+        for dir in &dirs {
+            let kept = set_aside_logs::find(&*storage, std::slice::from_ref(dir), deleted_logs::SUFFIX)?;
+            kept.into_iter().for_each(|folder| dir.volume.deleted_logs.insert(folder));
+        }
         dirs.iter().for_each(|dir| dir.volume.disk_space.take_reserve());
         tracing::info!(logs = logs.len(), dirs = dirs.len(), "logs opened");
         Ok(LogManager {
@@ -143,6 +148,11 @@ impl LogManager {
         let (dir, adopted) = match self.clear_name(partition, topic_id, &config)? {
             Some(dir) => (dir, true),
             None => {
+                if let Some(id) = topic_id
+                    && let Some(log) = self.undelete(partition, id, &config, now)?
+                {
+                    return Ok(log);
+                }
                 if let Some(log) = self.restore_set_aside(partition, topic_id, &config, now)? {
                     return Ok(log);
                 }
@@ -356,8 +366,8 @@ impl Opener<'_> {
     /// Deleted partitions are left out, because the checkpoints may be older than the deletion.
     fn missing(&self, names: &[String]) -> BTreeMap<TopicPartition, Offset> {
         // The folder name is `<topic>-<partition>.<id>-delete`. The topic's name may contain dots too.
-        let deleted: BTreeSet<&str> =
-            names.iter().filter_map(|name| Some(name.rsplit_once('.')?.0)).collect();
+        let names = names.iter().filter(|name| !self.is_of_earlier_topic(name));
+        let deleted: BTreeSet<&str> = names.filter_map(|name| Some(name.rsplit_once('.')?.0)).collect();
         let start =
             |partition: &TopicPartition| self.log_starts.get(partition).copied().unwrap_or(Offset::ZERO);
         let mut ends = self.high_watermarks.clone();
@@ -369,6 +379,16 @@ impl Opener<'_> {
             *end > start(partition) && !deleted.contains(partition.to_string().as_str())
         });
         ends
+    }
+
+    /// Whether this is the kept folder of a deleted topic, and this broker has had a new topic with its name
+    /// since. The checkpoints then describe the new topic, so the folder must not hide its loss.
+    fn is_of_earlier_topic(&self, name: &str) -> bool {
+        let partition = set_aside::partition_of(name, deleted_logs::SUFFIX);
+        partition.and_then(|partition| (self.dir.known_topic_id)(&partition)).is_some_and(|current| {
+            let kept = partition_metadata::read(&**self.storage, &self.dir.path().join(name));
+            kept.is_ok_and(|kept| kept != Some(current))
+        })
     }
 
     /// Sets a folder aside whose topic nobody knows: it may be a deleted topic with the same name. The partition then
@@ -384,7 +404,8 @@ impl Opener<'_> {
         if self.missing(&[]).contains_key(partition) {
             data_dir::mark_damaged(storage, data_dir)?;
         }
-        let path = data_dir.join(set_aside::folder_name(partition, i128::from(self.now.0).to_be_bytes()));
+        let id = i128::from(self.now.0).to_be_bytes();
+        let path = data_dir.join(set_aside::folder_name(partition, id, set_aside::SUFFIX));
         storage.rename(folder, &path).map_err(|err| StorageError::io("rename", folder, err))?;
         tracing::error!(%partition, path = %path.display(), error = %cause, "a folder whose topic is not known is set aside");
         Ok(storage.sync_dir(data_dir).map_err(|err| StorageError::io("sync", data_dir, err))?)
@@ -398,7 +419,8 @@ impl Opener<'_> {
             return Ok(None);
         }
         let Ok(partition) = name.parse::<TopicPartition>() else {
-            if name != "lost+found" && set_aside::partition_of(name).is_none() {
+            let has_suffix = |suffix| set_aside::partition_of(name, suffix).is_some();
+            if name != "lost+found" && !has_suffix(set_aside::SUFFIX) && !has_suffix(deleted_logs::SUFFIX) {
                 tracing::warn!(path = %path.display(), "a folder that is no partition's is left alone");
             }
             return Ok(None);
@@ -421,13 +443,15 @@ impl Opener<'_> {
             return Ok(None);
         }
         let at = |map: &BTreeMap<_, Offset>| map.get(&partition).copied();
+        let log_start =
+            at(&self.log_starts).unwrap_or_else(|| set_aside_logs::noted_start(&***storage, &path));
         let log = Log::open(OpenLog {
             topic_id,
             location: location(storage, path, &partition),
             volume: Arc::clone(&dir.volume),
             memory: Arc::clone(memory),
             config: config_for(&partition),
-            log_start: at(&self.log_starts).unwrap_or(Offset::ZERO),
+            log_start,
             recovery_point: at(&self.recovery_points),
             high_watermark: at(&self.high_watermarks).unwrap_or(Offset::ZERO),
             cleaned: at(&self.cleaned),
@@ -490,7 +514,7 @@ fn create(
         volume: Arc::clone(&dir.volume),
         memory: Arc::clone(memory),
         config,
-        log_start: Offset::ZERO,
+        log_start: if adopted { set_aside_logs::noted_start(&**storage, path) } else { Offset::ZERO },
         // A new folder needs no scan. This saves a sync and two files for each new partition.
         recovery_point: (!adopted).then_some(Offset::ZERO),
         high_watermark: Offset::ZERO,

@@ -10,7 +10,9 @@ use crate::log::{Log, OpenLog, ReadBound};
 use crate::partition_metadata;
 use crate::saved_metadata;
 use crate::segment::LOG_EXTENSION;
-use crate::set_aside::{KnownTopic, LogOffsets, Note, SET_ASIDE_NOTE, SetAside, folder_name, partition_of};
+use crate::set_aside::{
+    KnownTopic, LogOffsets, Note, SET_ASIDE_NOTE, SUFFIX, SetAside, folder_name, partition_of,
+};
 use crate::state_file::{self, StateFileError};
 use crate::storage::{LogFile, OpenMode, Storage};
 use std::io::{self, IoSlice};
@@ -43,10 +45,7 @@ impl LogManager {
         let _changes = self.changes.lock();
         let Some(log) = self.get(partition) else { return Ok(false) };
         log.close()?;
-        let at = log.position();
-        let log_offsets =
-            LogOffsets { start: at.log_start, end: at.log_end, high_watermark: log.high_watermark() };
-        let note = Note { partition: partition.clone(), log: Some(log_offsets), topic };
+        let note = Note { partition: partition.clone(), log: Some(LogOffsets::of(&log)), topic };
         write_note(&*self.storage, &log.dir(), &note)?;
         let renamed =
             |log: &Log, data_dir: &Path| self.rename_set_aside(data_dir, &log.dir(), note, log.topic_id());
@@ -68,7 +67,8 @@ impl LogManager {
         topic: Option<KnownTopic>,
     ) -> Result<(), ReadError> {
         let (partition, end) = (log.topic_partition(), log.log_end_offset());
-        let offsets = LogOffsets { start: from, end, high_watermark: log.high_watermark().max(from) };
+        let high_watermark = log.high_watermark().max(from);
+        let offsets = LogOffsets { start: from, end, high_watermark, is_incomplete: false };
         let is_copy = |one: &SetAside| is_of(one, Some(id), partition) && one.log == Some(offsets);
         let storage = &*self.storage;
         if self.set_aside_logs.lock().iter().any(is_copy) {
@@ -138,19 +138,54 @@ impl LogManager {
         let found = self.set_aside_logs.lock().iter().filter(mine).max_by_key(|one| end(one)).cloned();
         let Some(found) = found else { return Ok(None) };
         let Some(dir) = self.dir_of(&found.path) else { return Ok(None) };
-        dir.volume.check()?;
-        dir.volume.forget_on_disk(&[partition])?;
-        let path = dir.path().join(partition.to_string());
         // Otherwise retention could delete the records as soon as a user has restored them.
         let renewed = restart_retention(&*self.storage, &found.path);
         renewed.map_err(|err| StorageError::io("set the times of the files in", &found.path, err))?;
-        let io = |err| StorageError::io("rename", &found.path, err);
-        self.storage.rename(&found.path, &path).map_err(io)?;
-        self.storage.sync_dir(dir.path()).map_err(io)?;
+        self.reopen(dir, &found, partition, config, now).map(Some)
+    }
+
+    /// Gives a renamed folder the name of `partition`, and opens its log.
+    pub(super) fn reopen(
+        &self,
+        dir: &DataDir,
+        found: &SetAside,
+        partition: &TopicPartition,
+        config: &LogConfig,
+        now: Timestamp,
+    ) -> Result<Arc<Log>, OpenError> {
+        dir.volume.check()?;
+        dir.volume.forget_on_disk(&[partition])?;
+        self.rename_back(dir, found, partition)?;
+        self.storage.sync_dir(dir.path()).map_err(|err| StorageError::io("sync", dir.path(), err))?;
         self.set_aside_logs.lock().retain(|other| other.path != found.path);
-        let log = Log::open(OpenLog {
-            location: location(&self.storage, path.clone(), partition),
-            topic_id,
+        let log = self.open_renamed(dir, found, partition, config, now)?;
+        self.add_reopened(dir, std::slice::from_ref(&log))?;
+        Ok(log)
+    }
+
+    /// The first step of [`LogManager::reopen`]. Stable once the data directory is synced.
+    pub(super) fn rename_back(
+        &self,
+        dir: &DataDir,
+        found: &SetAside,
+        partition: &TopicPartition,
+    ) -> Result<(), StorageError> {
+        let path = dir.path().join(partition.to_string());
+        self.storage.rename(&found.path, &path).map_err(|err| StorageError::io("rename", &found.path, err))
+    }
+
+    /// The second step: opens the log with the offsets of its note.
+    pub(super) fn open_renamed(
+        &self,
+        dir: &DataDir,
+        found: &SetAside,
+        partition: &TopicPartition,
+        config: &LogConfig,
+        now: Timestamp,
+    ) -> Result<Arc<Log>, OpenError> {
+        Log::open(OpenLog {
+            location: location(&self.storage, dir.path().join(partition.to_string()), partition),
+            topic_id: found.topic_id,
             volume: Arc::clone(&dir.volume),
             memory: Arc::clone(&self.memory),
             config: config.clone(),
@@ -159,18 +194,25 @@ impl LogManager {
             high_watermark: found.log.map_or(Offset::ZERO, |log| log.high_watermark),
             cleaned: None,
             journaled: Vec::new(),
-            clean: found.log.is_some(),
-            incomplete: dir.volume.is_damaged(),
+            clean: found.log.is_some() && !found.is_emptied(),
+            incomplete: dir.volume.is_damaged() || found.log.is_some_and(|log| log.is_incomplete),
             known_end: Offset::ZERO,
             now,
-        })?;
+        })
+    }
+
+    /// The last step: lets callers find the logs.
+    pub(super) fn add_reopened(&self, dir: &DataDir, logs: &[Arc<Log>]) -> Result<(), OpenError> {
         // A crash must not restore deleted records.
         dir.volume.write_log_starts()?;
-        self.logs.write().insert(partition.clone(), Arc::clone(&log));
-        // Ignore errors: the note has no meaning in a folder that is in use.
-        let _ = self.storage.remove_file(&path.join(SET_ASIDE_NOTE));
-        tracing::info!(partition = %partition, end = %log.log_end_offset(), "data that was set aside is in use again");
-        Ok(Some(log))
+        for log in logs {
+            let partition = log.topic_partition();
+            self.logs.write().insert(partition.clone(), Arc::clone(log));
+            // Ignore errors: the checkpoint takes precedence over the note.
+            let _ = self.storage.remove_file(&log.dir().join(SET_ASIDE_NOTE));
+            tracing::info!(%partition, end = %log.log_end_offset(), "data that was set aside is in use again");
+        }
+        Ok(())
     }
 
     /// Renames a folder and adds it to the list of folders that were set aside. Stable once the data
@@ -182,7 +224,7 @@ impl LogManager {
         note: Note,
         topic_id: Option<TopicId>,
     ) -> Result<(), StorageError> {
-        let path = data_dir.join(folder_name(&note.partition, (self.config.new_id)()));
+        let path = data_dir.join(folder_name(&note.partition, (self.config.new_id)(), SUFFIX));
         self.storage.rename(folder, &path).map_err(|err| StorageError::io("rename", folder, err))?;
         tracing::warn!(
             partition = %note.partition, path = %path.display(),
@@ -234,19 +276,33 @@ fn is_of(one: &SetAside, topic_id: Option<TopicId>, partition: &TopicPartition) 
     topic_id.is_some() && one.topic_id == topic_id && one.partition.partition == partition.partition
 }
 
-fn write_note(storage: &dyn Storage, folder: &Path, note: &Note) -> Result<(), StateFileError> {
+pub(super) fn write_note(storage: &dyn Storage, folder: &Path, note: &Note) -> Result<(), StateFileError> {
     state_file::replace(storage, &folder.join(SET_ASIDE_NOTE), note.encode().as_bytes())
 }
 
-/// Finds the folders that were set aside in the given data directories.
-pub(super) fn find(storage: &dyn Storage, dirs: &[DataDir]) -> Result<Vec<SetAside>, StorageError> {
+fn read_note(storage: &dyn Storage, folder: &Path) -> Option<Note> {
+    Note::decode(&state_file::read(storage, &folder.join(SET_ASIDE_NOTE)).ok()??).ok()
+}
+
+/// The start of a log that is in no checkpoint. It has a note if [`LogManager::reopen`] was interrupted.
+pub(super) fn noted_start(storage: &dyn Storage, folder: &Path) -> Offset {
+    read_note(storage, folder).and_then(|note| note.log).map_or(Offset::ZERO, |log| log.start)
+}
+
+/// Finds the renamed folders with this suffix in the given data directories.
+pub(super) fn find(
+    storage: &dyn Storage,
+    dirs: &[DataDir],
+    suffix: &str,
+) -> Result<Vec<SetAside>, StorageError> {
     let mut found = Vec::new();
     for dir in dirs {
         let entries = storage.list(dir.path()).map_err(|err| StorageError::io("list", dir.path(), err))?;
         let folders =
             entries.into_iter().filter(|entry| entry.is_dir && !delete::is_deleted_name(&entry.name));
         found.extend(
-            folders.filter_map(|entry| read_folder(storage, dir.path().join(&entry.name), &entry.name)),
+            folders
+                .filter_map(|entry| read_folder(storage, dir.path().join(&entry.name), &entry.name, suffix)),
         );
     }
     found.sort_by(|a, b| (&a.partition, &a.path).cmp(&(&b.partition, &b.path)));
@@ -255,12 +311,9 @@ pub(super) fn find(storage: &dyn Storage, dirs: &[DataDir]) -> Result<Vec<SetAsi
 
 /// Reads a folder that was set aside. `None` for other folders. If the note is not readable, only the name is
 /// used.
-fn read_folder(storage: &dyn Storage, path: PathBuf, name: &str) -> Option<SetAside> {
-    let partition = partition_of(name)?;
-    let note = match state_file::read(storage, &path.join(SET_ASIDE_NOTE)) {
-        Ok(bytes) => bytes.and_then(|bytes| Note::decode(&bytes).ok()),
-        Err(_) => None,
-    };
+fn read_folder(storage: &dyn Storage, path: PathBuf, name: &str, suffix: &str) -> Option<SetAside> {
+    let partition = partition_of(name, suffix)?;
+    let note = read_note(storage, &path);
     let Note { partition, log, topic } = note.unwrap_or(Note { partition, log: None, topic: None });
     let topic_id = partition_metadata::read(storage, &path).ok().flatten();
     let log_bytes = log_bytes(storage, &path);
@@ -280,7 +333,7 @@ fn restart_retention(storage: &dyn Storage, folder: &Path) -> io::Result<()> {
 }
 
 /// Bytes of all readable segments in a folder.
-fn log_bytes(storage: &dyn Storage, folder: &Path) -> u64 {
+pub(super) fn log_bytes(storage: &dyn Storage, folder: &Path) -> u64 {
     let files = storage.list(folder).unwrap_or_default().into_iter().map(|entry| folder.join(entry.name));
     let len = |path: PathBuf| -> io::Result<u64> { storage.open(&path, OpenMode::Read)?.len() };
     files.filter(|path| is_segment(path)).map(|path| len(path).unwrap_or(0)).sum()

@@ -34,3 +34,4 @@ mod tails;
 mod transacted;
 mod transaction_model;
 mod transactions;
+mod undelete;

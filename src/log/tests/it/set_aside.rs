@@ -7,10 +7,10 @@ use thalweg_core::{BrokerId, LeaderEpoch, MetadataVersion, Offset, TopicId};
 use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
 use thalweg_log::{KnownTopic, LogManager, LogMode, SET_ASIDE_NOTE, SetAside};
 
-const DIR: &str = "/data";
-const ID: TopicId = TopicId([1; 16]);
+pub const DIR: &str = "/data";
+pub const ID: TopicId = TopicId([1; 16]);
 
-fn known() -> KnownTopic {
+pub fn known() -> KnownTopic {
     KnownTopic {
         known_at: MetadataVersion(9),
         internal: false,
@@ -21,7 +21,7 @@ fn known() -> KnownTopic {
 }
 
 /// A manager with 20 records in "t-0", of which the first 10 were deleted.
-fn filled(storage: &Arc<dyn Storage>) -> LogManager {
+pub fn filled(storage: &Arc<dyn Storage>) -> LogManager {
     let manager = open(storage, Path::new(DIR), &small()).unwrap();
     let log = manager.get_or_create(&tp("t", 0), Some(ID), small(), NOW).unwrap();
     for i in 0..20 {
@@ -33,7 +33,7 @@ fn filled(storage: &Arc<dyn Storage>) -> LogManager {
     manager
 }
 
-fn folders(sim: &SimStorage) -> Vec<String> {
+pub fn folders(sim: &SimStorage) -> Vec<String> {
     let entries = sim.list(Path::new(DIR)).unwrap().into_iter();
     entries.filter(|entry| entry.is_dir).map(|entry| entry.name).collect()
 }

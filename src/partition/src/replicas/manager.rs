@@ -12,7 +12,7 @@ use super::partition::{FollowersLog, Partition};
 use super::role::Role;
 use super::strays::{Verdict, judge, known_topic};
 use super::table::{Replica, Table, TopicReplicas};
-use super::{Assignment, Assignments, CatchUpCounts, Unreachable};
+use super::{Assignment, Assignments, CatchUpCounts, Unreachable, deleted};
 use crate::errors;
 use crate::recovery::PreviousMetadata;
 use crate::tier::{BrokerTier, continues_tier};
@@ -23,6 +23,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use thalweg_client::controllers::ClusterClock;
 use thalweg_core::metadata::codec::encode_image;
 use thalweg_core::metadata::command::BrokerRef;
@@ -34,6 +35,7 @@ use thalweg_core::{
 };
 use thalweg_log::{AppendError, KnownTopic, Log, LogManager, LogMode, NewLog, ReadError};
 use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::LostCopies;
 use tokio::sync::watch;
 
 /// How many logs are created before their partitions are served. The number is large, so that many logs share
@@ -52,6 +54,8 @@ pub struct ReplicaManager {
     saved: Mutex<MetadataVersion>,
     /// Metadata of another history, for as long as the data directories must keep it.
     lost: Mutex<PreviousMetadata>,
+    /// Whether kept logs of deleted topics may have become unnecessary. Changes only under `applied`.
+    must_purge: AtomicBool,
     version: watch::Sender<MetadataVersion>,
     assignments: Arc<Assignments>,
     tracing: Tracing,
@@ -94,6 +98,7 @@ impl ReplicaManager {
             applied: Mutex::new(empty),
             saved: Mutex::default(),
             lost: Mutex::default(),
+            must_purge: AtomicBool::new(true),
             assignments: Arc::default(),
             tracing: Tracing::of_process(env!("CARGO_PKG_NAME")),
             catch_up: Arc::default(),
@@ -233,8 +238,10 @@ impl ReplicaManager {
         }
         // First nobody can find the partitions, then their logs are deleted.
         self.table.store(Arc::new(table.clone()));
-        self.remove(&gone);
+        self.remove(&gone, image);
         self.open_missing(table, &missing, clock);
+        self.must_purge.fetch_or(image.deleted_topics_may_differ(&applied), Ordering::Relaxed);
+        self.purge_deleted(image);
         *applied = Arc::clone(image);
         self.version.send_replace(image.version());
     }
@@ -252,6 +259,23 @@ impl ReplicaManager {
         if !missing.is_empty() {
             self.open_missing(table, &missing, clock);
         }
+        self.purge_deleted(&applied);
+    }
+
+    /// Deletes the logs of topics whose grace period has ended.
+    fn purge_deleted(&self, image: &MetadataImage) {
+        if self.must_purge.load(Ordering::Relaxed) && image.cluster_id().is_some() {
+            let is_done =
+                self.logs.purge_deleted(|folder| deleted::is_needed(image, &self.logs, folder, self.me));
+            self.must_purge.store(!is_done, Ordering::Relaxed);
+        }
+    }
+
+    /// The partitions of deleted topics that this broker lacks, although the metadata counts on its copy.
+    /// Blocks while metadata is applied.
+    pub fn lost_copies(&self) -> Option<LostCopies> {
+        let image = Arc::clone(&self.applied.lock());
+        deleted::lost_copies(&image, &self.logs, self.me)
     }
 
     /// Removes the logs that `image` does not place on this broker. `known` is the metadata that this broker
@@ -273,7 +297,7 @@ impl ReplicaManager {
                 }
             }
         }
-        self.delete_logs(&deleted);
+        self.delete_logs(&deleted, image);
     }
 
     /// Keeps `lost` in the data directories until the controllers have its users, tokens, rules, roles and
@@ -360,9 +384,11 @@ impl ReplicaManager {
         }
     }
 
-    /// Whether this broker has the partition's log, or has set it aside.
+    /// Whether this broker has the partition's log, also under another name.
     fn has_data(&self, topic: &TopicImage, partition: &TopicPartition) -> bool {
-        self.logs.get(partition).is_some() || self.logs.has_set_aside(Some(topic.id), partition)
+        self.logs.get(partition).is_some()
+            || self.logs.has_set_aside(Some(topic.id), partition)
+            || self.logs.keeps_deleted(topic.id, partition.partition)
     }
 
     /// Gives a partition a new role. After an error its log stays, and the next image tries again.
@@ -542,20 +568,23 @@ impl ReplicaManager {
         Ok(partition)
     }
 
-    fn remove(&self, gone: &[Arc<Partition>]) {
+    fn remove(&self, gone: &[Arc<Partition>], image: &MetadataImage) {
         // First stop all uses of the partitions, then delete the files.
         for partition in gone {
             partition.retire();
             self.assignments.post(Assignment::none(partition));
         }
         let names: Vec<_> = gone.iter().map(|partition| partition.topic_partition().clone()).collect();
-        self.delete_logs(&names);
+        self.delete_logs(&names, image);
     }
 
-    fn delete_logs(&self, names: &[TopicPartition]) {
+    /// Deletes logs. Those of topics that can be undeleted are kept under another name.
+    fn delete_logs(&self, names: &[TopicPartition], image: &MetadataImage) {
         if names.is_empty() {
             return;
         }
+        let kept = names.iter().filter_map(|name| deleted::log_to_keep(image, self.logs.get(name)?, self.me));
+        self.logs.keep_deleted(&Vec::from_iter(kept));
         for (name, deleted) in names.iter().zip(self.logs.delete_many(names)) {
             match deleted {
                 Ok(_) => tracing::info!(partition = %name, "partition removed"),

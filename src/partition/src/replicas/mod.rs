@@ -1,6 +1,7 @@
 //! The replicas on this broker, and their roles from the metadata.
 
 mod assignment;
+mod deleted;
 mod hand_over_requests;
 mod isr_checks;
 mod leader_contact;

@@ -1,7 +1,7 @@
 //! Decides whether a log that the metadata does not place on this broker is deleted or set aside.
 
-use thalweg_core::metadata::{Continuity, MetadataImage};
-use thalweg_core::{BrokerId, TopicId, TopicPartition};
+use thalweg_core::metadata::{Continuity, MetadataImage, TopicImage};
+use thalweg_core::{BrokerId, MetadataVersion, PartitionId, TopicId, TopicPartition};
 use thalweg_log::KnownTopic;
 
 /// What to do with a log.
@@ -9,7 +9,8 @@ use thalweg_log::KnownTopic;
 pub enum Verdict {
     /// Keep it: the metadata places it here.
     Keep,
-    /// Delete it: its topic was deleted, or its replica was moved away, while the broker was down.
+    /// Delete it: its topic was deleted, or its replica was moved away, while the broker was down. A deleted
+    /// topic's grace period applies.
     Delete,
     /// Set it aside: nothing proves that anyone wanted to delete it.
     SetAside,
@@ -33,8 +34,7 @@ pub fn judge(
     let was_removed = |known: &MetadataImage| {
         known.cluster_id() == now.cluster_id()
             && now.continues(known.position()) == Continuity::Continues
-            && log.1.is_some()
-            && has_replica(known, log, me)
+            && log.1.is_some_and(|id| has_replica(known, log, me) || now.deleted_topic(id).is_some())
     };
     if known.is_some_and(was_removed) { Verdict::Delete } else { Verdict::SetAside }
 }
@@ -56,10 +56,18 @@ pub fn known_topic(
     partition: &TopicPartition,
     topic_id: Option<TopicId>,
 ) -> Option<KnownTopic> {
-    let topic = image.topic_by_id(topic_id?)?;
-    let state = topic.partition(partition.partition)?;
+    describe_topic(image.topic_by_id(topic_id?)?, partition.partition, image.version())
+}
+
+/// The same for a topic as it was at the version `known_at`.
+pub fn describe_topic(
+    topic: &TopicImage,
+    index: PartitionId,
+    known_at: MetadataVersion,
+) -> Option<KnownTopic> {
+    let state = topic.partition(index)?;
     Some(KnownTopic {
-        known_at: image.version(),
+        known_at,
         internal: topic.internal,
         partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
         replicas: state.replicas.clone(),
@@ -75,7 +83,7 @@ mod tests {
     };
     use thalweg_core::metadata::image::FEATURE_LEVEL;
     use thalweg_core::metadata::{Command, LeadershipId, apply};
-    use thalweg_core::{ClusterId, MetadataVersion, PartitionId, TopicName};
+    use thalweg_core::{ClusterId, TopicName};
 
     const ME: BrokerId = BrokerId(1);
 

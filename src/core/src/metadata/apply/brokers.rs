@@ -1,6 +1,6 @@
 //! Commands that register, fence, drain and remove brokers.
 
-use super::{current_broker, find_changes, is_active_in, is_visible_ascii, put_changes, rules};
+use super::{current_broker, deletion, find_changes, is_active_in, is_visible_ascii, put_changes, rules};
 use crate::metadata::command::{BrokerRef, DrainBroker, Refusal, RegisterBroker, Response};
 use crate::metadata::election::{self, ReturnedData};
 use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage, PartitionImage};
@@ -88,6 +88,9 @@ fn update_partitions(
     });
     drop(active);
     put_changes(image, changes);
+    deletion::distrust_copies(image, command.id, |topic| {
+        command.damaged || (topic.config.write_caching && !closed_cleanly)
+    });
 
     let lost = |partition: &Arc<PartitionImage>| partition.lost && partition.isr == [command.id];
     if !image.topics().any(|topic| topic.partitions.iter().any(lost)) {

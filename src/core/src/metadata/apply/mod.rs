@@ -1,14 +1,17 @@
 //! The only function that changes the metadata. Each handler first checks everything, then changes the image.
 //! So a refused command has no effect.
 
+mod awaited_offsets;
 mod brokers;
 mod controllers;
 mod coordinators;
+mod deletion;
 mod elect_leaders;
 mod hand_over;
 mod partitions;
 mod reassignments;
 mod recovery;
+mod shard_loss;
 mod tier;
 mod topics;
 
@@ -54,6 +57,7 @@ pub fn apply(
         Command::UnregisterBroker(broker) => brokers::unregister(image, *broker),
         Command::CreateTopic(command) => topics::create(image, command),
         Command::DeleteTopic(command) => topics::delete(image, command),
+        Command::Deletion(command) => deletion::change(image, command),
         Command::CreatePartitions(command) => partitions::create(image, command),
         Command::AlterTopicConfig(command) => topics::alter_config(image, command),
         Command::AllocateProducerIds(command) => allocate_producer_ids(image, *command),
@@ -259,6 +263,7 @@ fn put_changes(image: &mut MetadataImage, changes: Vec<TopicChanges>) {
     if changes.iter().all(|changes| changes.partitions.is_empty()) {
         return;
     }
+    shard_loss::note_unclean_elections(image, &changes);
     for TopicChanges { topic, partitions } in changes.into_iter().filter(|one| !one.partitions.is_empty()) {
         let Some(topic) = image.topics.get_mut(&topic) else { continue };
         let topic = Arc::make_mut(topic);

@@ -125,6 +125,7 @@ fn elect(image: &mut MetadataImage, command: &ElectRecovered) -> Result<Response
     }
     let active = is_active_in(image);
     let (mut changes, mut elected, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut incomplete = Vec::new();
     for one in &command.partitions {
         let Some(topic) = image.topic_by_id(one.topic_id) else { continue };
         let Some(before) = topic.partition(one.partition).filter(|partition| partition.isr.is_empty()) else {
@@ -150,10 +151,15 @@ fn elect(image: &mut MetadataImage, command: &ElectRecovered) -> Result<Response
         // The partition exists, so its index is not negative.
         let index = usize::try_from(one.partition.get()).unwrap_or(usize::MAX);
         changes.push(TopicChanges { topic: topic.name.clone(), partitions: vec![(index, partition)] });
-        elected.push(TopicPartition::new(topic.name.clone(), one.partition));
+        let at = TopicPartition::new(topic.name.clone(), one.partition);
+        if one.may_lack_records {
+            incomplete.push(at.clone());
+        }
+        elected.push(at);
     }
     drop(active);
     put_changes(image, changes);
+    incomplete.iter().for_each(|partition| super::shard_loss::note(image, partition));
     Ok(Response::Elected(elected))
 }
 
@@ -196,6 +202,8 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
                 config: Arc::new(config),
                 internal: command.internal,
                 configured: image.version,
+                awaits_offsets: false,
+                offsets_recovered: MetadataVersion(0),
             }
         }
     };
@@ -220,6 +228,7 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
     image.topics.insert(topic.name.clone(), Arc::new(topic));
     put_changes(image, vec![outdated]);
     Arc::make_mut(&mut image.to_purge).remove(&command.id);
+    image.deleted.remove(command.id);
     super::coordinators::reassign_shards(image, None);
     Ok(Response::Topic { name: command.name.clone(), id: command.id })
 }

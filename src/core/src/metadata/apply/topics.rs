@@ -21,7 +21,9 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result
         let message = format!("topic \"{}\" exists already; choose another name", command.name);
         return Err(Refusal::field(ErrorCode::TopicAlreadyExists, "name", message));
     }
-    let is_used = image.topic_names.contains_key(&command.id) || image.to_purge.contains(&command.id);
+    let is_used = image.topic_names.contains_key(&command.id)
+        || image.to_purge.contains(&command.id)
+        || image.deleted_topic(command.id).is_some();
     if command.id == TopicId::default() || is_used {
         let message = format!("topic id {} is already used or all zeros; generate another one", command.id);
         return Err(Refusal::field(ErrorCode::InvalidRequest, "topic_id", message));
@@ -56,15 +58,32 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result
         config: Arc::new(config),
         internal: command.internal,
         configured: MetadataVersion(0),
+        awaits_offsets: false,
+        offsets_recovered: image.last_loss_of_offsets(),
     };
     image.topic_names.insert(topic.id, topic.name.clone());
     image.topics.insert(topic.name.clone(), Arc::new(topic));
     reassign_shards(image, None);
+    super::shard_loss::note_new_topic(image, &command.name);
     Ok(Response::Topic { name: command.name.clone(), id: command.id })
 }
 
 pub(super) fn delete(image: &mut MetadataImage, command: &DeleteTopic) -> Result<Response, Refusal> {
-    let topic = match &command.topic {
+    let topic = remove(image, &command.topic)?;
+    purge_objects(image, &topic);
+    Ok(Response::Topic { name: topic.name.clone(), id: topic.id })
+}
+
+/// Lets the brokers delete the objects of a removed topic.
+pub(super) fn purge_objects(image: &mut MetadataImage, topic: &TopicImage) {
+    if topic.uses_tier() && image.to_purge.len() < MAX_TOPICS_TO_PURGE {
+        Arc::make_mut(&mut image.to_purge).insert(topic.id);
+    }
+}
+
+/// Removes a topic from those that clients see, and returns it.
+pub(super) fn remove(image: &mut MetadataImage, topic: &TopicRef) -> Result<Arc<TopicImage>, Refusal> {
+    let topic = match topic {
         TopicRef::Name(name) => existing_topic(image, name, "name")?,
         TopicRef::Id(id) => image.topic_by_id(*id).ok_or_else(|| {
             let message = format!("there is no topic of id {id}; it may have been deleted");
@@ -76,14 +95,11 @@ pub(super) fn delete(image: &mut MetadataImage, command: &DeleteTopic) -> Result
         let message = format!("topic \"{}\" is internal and cannot be deleted", topic.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "name", message));
     }
-    if topic.uses_tier() && image.to_purge.len() < MAX_TOPICS_TO_PURGE {
-        Arc::make_mut(&mut image.to_purge).insert(topic.id);
-    }
     image.counts.remove(&topic.partitions);
     image.topic_names.remove(&topic.id);
     image.topics.remove(&topic.name);
     reassign_shards(image, None);
-    Ok(Response::Topic { name: topic.name.clone(), id: topic.id })
+    Ok(topic)
 }
 
 pub(super) fn alter_config(
@@ -124,7 +140,11 @@ pub(super) fn alter_config(
     let configured = if image.feature_level >= 3 { image.version } else { before.configured };
     let (overrides, config) = (Arc::new(overrides), Arc::new(config));
     let after = TopicImage { overrides, config, configured, ..before.as_ref().clone() };
+    let switches_tier = after.config.remote_storage_enable != before.config.remote_storage_enable;
     image.topics.insert(command.name.clone(), Arc::new(after));
+    if switches_tier {
+        super::awaited_offsets::give_up(image, before.id);
+    }
     if let Some(topic) = image.topic(command.name.as_str()) {
         // The change may allow unclean elections, so partitions without a leader may get one. It may also
         // lower min.insync.replicas, so that more records can be committed, which eligible replicas may lack.
