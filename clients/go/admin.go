@@ -95,7 +95,7 @@ func (c *Client) DescribeTopic(ctx context.Context, name string) (*Topic, error)
 	return topic, nil
 }
 
-// DeleteTopic deletes a topic with all its records.
+// DeleteTopic deletes a topic. By default, the cluster keeps its data for a day.
 func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	request := &pb.DeleteTopicsRequest{Names: []string{name}}
 	err := c.call(ctx, c.timeout, pb.AdminService_DeleteTopics_FullMethodName, request, &pb.DeleteTopicsResponse{})

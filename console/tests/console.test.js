@@ -219,9 +219,9 @@ test("a topic is changed, extended, and deleted after its name is typed", () =>
     await link(page, "Rates").click();
     await audit(page);
     await button(page, "Delete topic").click();
-    assert.ok(await button(dialog, "Delete for ever").isDisabled());
+    assert.ok(await button(dialog, "Delete the topic").isDisabled());
     await dialog.getByRole("textbox").fill("changed");
-    await button(dialog, "Delete for ever").click();
+    await button(dialog, "Delete the topic").click();
     await sees(page, "Deleted the topic changed.");
     assert.doesNotMatch(open.run("topic list"), /changed/);
   }));

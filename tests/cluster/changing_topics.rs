@@ -90,7 +90,7 @@ async fn tail(api: Api, seen: Seen) {
 
 /// Deletes the topic and creates it again with this number of partitions.
 async fn recreate(api: &Api, partitions: i32) {
-    let request = v1::DeleteTopicsRequest { names: vec![TOPIC.into()], validate_only: false };
+    let request = v1::DeleteTopicsRequest { names: vec![TOPIC.into()], ..Default::default() };
     within("DeleteTopics", api.admin.clone().delete_topics(request)).await.unwrap();
     api.create_topic(TOPIC, partitions, &[]).await;
 }

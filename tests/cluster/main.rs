@@ -16,6 +16,7 @@
 //! | `THALWEG_MANY_PARTITIONS` | number of partitions in the test with many partitions, by default 300 |
 //! | `THALWEG_ROLL_ROUNDS` | number of restarts of each process in `rolling`, by default 1 |
 //! | `THALWEG_OLD_BINARY` | path of an older version for the upgrade test |
+//! | `THALWEG_TEST_TIERED` | makes all topics tiered, and empties their disks before each call. Needs nextest |
 //! | `THALWEG_TEST_KEEP` | keeps the folders of clusters, including the logs of their processes |
 //! | `THALWEG_TEST_LOG_LEVEL` | log level of the processes, by default info |
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -48,3 +49,4 @@ mod tiered;
 mod tls;
 mod traces;
 mod transactions;
+mod undelete;

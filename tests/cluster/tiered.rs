@@ -1,12 +1,19 @@
 //! Topics that keep their old records in an object store. A comment above a test names the fault of another system that
 //! it excludes.
 
+mod buckets;
+mod conditions;
 mod histories;
+mod lost_objects;
+mod offsets;
 mod outages;
+mod readers;
 mod reads;
 mod replicas;
 mod restore;
+mod schemas;
 mod settings;
+mod undelete;
 
 use crate::harness::{Api, Cluster, Setup, Store, eventually, segments};
 use serde_json::Value;

@@ -111,7 +111,7 @@ export class Client {
     return admin.describeTopic(this.#connection, name);
   }
 
-  /** Deletes a topic with all its records. */
+  /** Deletes a topic. By default, the cluster keeps its data for a day. */
   deleteTopic(name: string): Promise<void> {
     return admin.deleteTopic(this.#connection, name);
   }

@@ -34,14 +34,17 @@ function DeleteDialog({ name, close }: Closable & { name: string }): JSX.Element
   return (
     <Dialog
       title={`Delete ${name}`}
-      submit="Delete for ever"
+      submit="Delete the topic"
       isDangerous
       isBlocked={typed !== name}
       onChange={(values) => setTyped(values.name)}
       onSubmit={remove}
       close={close}
     >
-      <p>All its records are deleted. This cannot be undone.</p>
+      <p>
+        Clients lose its records at once. If the cluster keeps deleted topics, by default for a day,{" "}
+        <code>thalweg topic undelete</code> brings it back.
+      </p>
       <Field label="Type the topic's name">
         <input name="name" autocomplete="off" autocapitalize="none" />
       </Field>

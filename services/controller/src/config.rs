@@ -22,6 +22,8 @@ pub const BROKER_SESSION: Duration = Duration::from_secs(9);
 pub const COORDINATOR_SESSION: Duration = Duration::from_secs(6);
 /// How long a fenced coordinator stays in the metadata.
 const COORDINATOR_FORGET_AFTER: Duration = Duration::from_secs(600);
+/// How long a deleted topic can be undeleted.
+const DELETED_TOPIC_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// Partitions of `__consumer_offsets` (`offsets.topic.num.partitions`).
 pub const OFFSETS_TOPIC_PARTITIONS: i32 = 50;
 /// Replicas of `__consumer_offsets` (`offsets.topic.replication.factor`).
@@ -110,6 +112,8 @@ pub struct ControllerConfig {
     pub default_partitions: i32,
     /// Replicas of a new topic if the request names no number.
     pub default_replication_factor: i32,
+    /// How long a deleted topic can be undeleted. Default 1 day; zero: deletions are final.
+    pub deleted_topic_retention: Duration,
     /// The leader fences a broker that sends no heartbeat for this long. Default 9 s.
     pub broker_session: Duration,
     /// The leader fences a coordinator that sends no heartbeat for this long. Default 6 s.
@@ -161,6 +165,7 @@ impl ControllerConfig {
             data_dir,
             default_partitions: DEFAULT_PARTITIONS,
             default_replication_factor: DEFAULT_REPLICATION_FACTOR,
+            deleted_topic_retention: DELETED_TOPIC_RETENTION,
             broker_session: BROKER_SESSION,
             coordinator_session: COORDINATOR_SESSION,
             coordinator_forget_after: COORDINATOR_FORGET_AFTER,

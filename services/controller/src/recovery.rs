@@ -6,6 +6,7 @@
 //!   brokers report where their logs end     ─▶ once enough have: elect the replica that has every record
 //!   brokers report data that they set aside ─▶ at a user's request: restore the topic, or delete the data
 //!   brokers report saved access data        ─▶ once all have: restore the newest copy
+//!   brokers lack copies of deleted topics   ─▶ an undelete no longer counts on them
 //! ```
 //! Reports are not stored. Brokers repeat them every second, so a new leader soon has them.
 
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::SET_ASIDE_ACCESS;
 use thalweg_core::metadata::command::{
-    BeginRecovery, ElectRecovered, Recovery, RefreshedConfig, RestoreTopic,
+    BeginRecovery, BrokerRef, ElectRecovered, Recovery, RefreshedConfig, RestoreTopic,
 };
 use thalweg_core::metadata::limits::MAX_PARTITION_CHANGES;
 use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC};
@@ -128,6 +129,9 @@ impl Recoveries {
         if let Some(part) = request.access_part.take() {
             let metadata_version = self.take_access_part(part).await?.get();
             return Ok(wire::ReportDataResponse { metadata_version, ..Default::default() });
+        }
+        if let Some(lost) = request.lost_copies.take() {
+            self.quorum.propose(&report::lose_copies(BrokerRef { id, epoch }, lost)?).await?;
         }
         let (outdated, has_access) = (request.outdated.clone(), request.access.is_some());
         let report = Report::read(epoch, request)?;

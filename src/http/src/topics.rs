@@ -142,7 +142,7 @@ pub(crate) async fn delete(
     query: Query,
 ) -> Result<Response<Body>, HttpError> {
     query.finish()?;
-    let request = v1::DeleteTopicsRequest { names: vec![name.to_owned()], validate_only: false };
+    let request = v1::DeleteTopicsRequest { names: vec![name.to_owned()], ..Default::default() };
     AdminServiceClient::new(upstream).delete_topics(request).await?;
     Ok(json_response(StatusCode::OK, &json!({"deleted": name})))
 }

@@ -170,7 +170,8 @@ impl User {
                 admin.alter_configs(self.request(request)).await.err()
             }
             "DeleteTopics" => {
-                let request = v1::DeleteTopicsRequest { names: vec![topic], validate_only: true };
+                let request =
+                    v1::DeleteTopicsRequest { names: vec![topic], validate_only: true, purge: false };
                 admin.delete_topics(self.request(request)).await.err()
             }
             _ => unreachable!("{method}"),

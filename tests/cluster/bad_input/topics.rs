@@ -49,7 +49,7 @@ async fn unknown_topics_and_partitions_are_not_found() {
     }
 
     let reason = ErrorCode::UnknownTopic;
-    let delete = v1::DeleteTopicsRequest { names: vec!["none".into()], validate_only: false };
+    let delete = v1::DeleteTopicsRequest { names: vec!["none".into()], ..Default::default() };
     refused(within("DeleteTopics", api.admin.clone().delete_topics(delete)).await, Code::NotFound, reason);
     let describe = v1::DescribeTopicsRequest { names: vec!["none".into()] };
     refused(

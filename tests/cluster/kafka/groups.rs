@@ -97,6 +97,25 @@ async fn a_group_refuses_members_that_cannot_mix_and_keeps_its_offsets_when_it_c
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_member_cannot_commit_its_position_in_another_topic_to_an_undeleted_one() {
+    let (dev, api) = start().await;
+    let mut kafka = connect(&api).await;
+    let member = join(&mut kafka).await;
+    assert_eq!(commit(&mut kafka, &member, 1, 0).await, 0);
+    dev.cli(&["topic", "delete", "t"]).run().ok();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    within("a commit to the new topic", async { while commit(&mut kafka, &member, 1, 7).await != 0 {} })
+        .await;
+    dev.cli(&["topic", "delete", "t", "--purge"]).run().ok();
+    dev.cli(&["topic", "undelete", "t"]).run().ok();
+    let is_removed = async { while commit(&mut kafka, &member, 1, 7).await != code::UNKNOWN_MEMBER_ID {} };
+    within("the removal of the member", is_removed).await;
+    dev.cli(&["produce", "t"]).input("first\n").run().ok();
+    assert_eq!(dev.cli(&["consume", "t", "--group", "g", "--until-end"]).run().ok().text(), "first\n");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_member_keeps_its_generation_when_all_servers_are_killed() {
     let (mut dev, api) = start().await;
     let id = join(&mut connect(&api).await).await;

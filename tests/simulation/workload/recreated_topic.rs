@@ -1,4 +1,5 @@
-//! A topic that is repeatedly deleted and created again, while clients write to it and read from it.
+//! A topic that is repeatedly deleted, and then undeleted or created again, while clients write to it and
+//! read from it. An undeleted topic continues its life, so the checker expects all its records.
 
 use super::drain::drain_one;
 use super::read::records;
@@ -23,6 +24,8 @@ pub const NAME: &str = "anew";
 const PARTITIONS: i32 = 2;
 /// How long the topic exists each time.
 const LIFE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+/// The longest time between a deletion and an undelete.
+const MAX_TIME_DELETED: Duration = Duration::from_secs(15);
 /// Time between two attempts.
 const TRY_AGAIN: Duration = Duration::from_millis(500);
 /// A deletion without an answer may be applied later. Wait for this time before creating the topic again.
@@ -36,11 +39,14 @@ pub async fn create_and_delete(run_state: Rc<RunState>, bootstrap: Vec<String>, 
     run_state.reached(Phase::Faults).await;
     let client = connect(&bootstrap).await;
     let mut id = TopicId::default();
+    let mut is_undeleted = false;
     loop {
-        create(&client, brokers).await;
-        // A broker that does not know the new topic yet may still write to the deleted one.
-        id = known_everywhere(&bootstrap, id).await;
-        run_state.lives.borrow_mut().lives.push(Life { id, created: run_state.now(), deleted: None });
+        if !is_undeleted {
+            create(&client, brokers).await;
+            // A broker that does not know the new topic yet may still write to the deleted one.
+            id = known_everywhere(&bootstrap, id).await;
+            run_state.lives.borrow_mut().lives.push(Life { id, created: run_state.now(), deleted: None });
+        }
         let end = Instant::now() + dice.time(LIFE.0, LIFE.1);
         while Instant::now() < end && run_state.phase() < Phase::Healed {
             sleep(TRY_AGAIN).await;
@@ -52,6 +58,28 @@ pub async fn create_and_delete(run_state: Rc<RunState>, bootstrap: Vec<String>, 
             life.deleted = Some(run_state.now());
         }
         delete(&client).await;
+        is_undeleted = false;
+        if dice.below(2) == 0 {
+            sleep(dice.time(Duration::ZERO, MAX_TIME_DELETED)).await;
+            is_undeleted = undelete(&client, id).await;
+        }
+        if is_undeleted && let Some(life) = run_state.lives.borrow_mut().lives.last_mut() {
+            life.deleted = None;
+        }
+    }
+}
+
+/// Returns `false` if the cluster says that it no longer has all records of the topic.
+async fn undelete(client: &Client, id: TopicId) -> bool {
+    let request =
+        proto::UndeleteTopicRequest { name: NAME.to_owned(), topic_id: id.to_string(), accept_loss: false };
+    loop {
+        let Err(error) = client.admin().undelete_topic(request.clone()).await else { return true };
+        tracing::info!(target: "thalweg_simulation", %error, "topic not undeleted");
+        if matches!(error.code(), Some(ErrorCode::UnknownTopic | ErrorCode::PolicyViolation)) {
+            return false;
+        }
+        sleep(TRY_AGAIN).await;
     }
 }
 

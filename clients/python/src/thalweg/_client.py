@@ -131,7 +131,7 @@ class Client:
         return _admin.describe_topic(self._connection, name)
 
     def delete_topic(self, name: str) -> None:
-        """Deletes a topic with all its records."""
+        """Deletes a topic. By default, the cluster keeps its data for a day."""
         _admin.delete_topic(self._connection, name)
 
     def grow_topic(self, name: str, partitions: int) -> None:

@@ -642,7 +642,7 @@ class Client:
         return await _in_thread(self._client.describe_topic, name)
 
     async def delete_topic(self, name: str) -> None:
-        """Deletes a topic with all its records."""
+        """Deletes a topic. By default, the cluster keeps its data for a day."""
         await _in_thread(self._client.delete_topic, name)
 
     async def grow_topic(self, name: str, partitions: int) -> None:

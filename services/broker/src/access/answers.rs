@@ -25,10 +25,11 @@ macro_rules! complete {
 
 complete! {
     CreateTopicsResponse, DeleteTopicsResponse, CreatePartitionsResponse, DescribeConfigsResponse,
+    UndeleteTopicResponse, PurgeDeletedTopicResponse,
     AlterConfigsResponse, DeleteRecordsResponse, ElectLeadersResponse, ReassignPartitionsResponse,
     ListReassignmentsResponse, DrainBrokerResponse, UnregisterBrokerResponse, UnregisterCoordinatorResponse,
     AddVoterResponse, RemoveVoterResponse, ListSetAsideResponse, RestoreSetAsideResponse, DeleteSetAsideResponse,
-    RestoreStoredTopicResponse, ClaimStoreResponse,
+    RestoreStoredTopicResponse, RestoreStoredTopicsResponse, ClaimStoreResponse, SkipLostSegmentResponse,
     DescribeFeaturesResponse, UpgradeFeaturesResponse, DescribeBrokerResponse, ProduceResponse,
     InitProducerResponse, ListOffsetsResponse, JoinResponse, HeartbeatResponse, LeaveResponse,
     DeleteGroupsResponse, AddOffsetsResponse, EndTransactionResponse, AbortTransactionResponse,
@@ -126,6 +127,13 @@ impl FilteredAnswer for v1::ListStoredTopicsResponse {
     /// A topic whose description is damaged has no name. It could be the caller's.
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
         self.topics.retain(|topic| topic.error.is_some() || may_describe(access, &topic.name));
+        Ok(())
+    }
+}
+
+impl FilteredAnswer for v1::ListDeletedTopicsResponse {
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        self.topics.retain(|topic| may_describe(access, &topic.name));
         Ok(())
     }
 }

@@ -62,12 +62,10 @@ fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
         let v1::SchemaVersion { subject, version, id, .. } = added;
         let state = if *is_new { "new" } else { "existing" };
         write!(text, "{state} version {version} of subject {subject:?}, id {id}")
-    } else if let Some(v1::RestoreStoredTopicResponse { name, groups, schema_count, .. }) =
-        answer.downcast_ref()
-    {
-        let restored = groups.iter().filter(|group| group.error.is_none());
-        let groups = Vec::from_iter(restored.map(|group| &group.group_id));
-        write!(text, "topic {name:?}, new schemas: {schema_count}, groups {groups:?}")
+    } else if let Some(topic) = answer.downcast_ref() {
+        write_restored_topic(text, topic)
+    } else if let Some(response) = answer.downcast_ref() {
+        write_restore(text, response)
     } else if let Some(v1::CreateTopicsResponse { results, .. }) = answer.downcast_ref() {
         let created = results.iter().filter(|result| result.error.is_none());
         write!(text, "topics {:?}", Vec::from_iter(created.map(|result| &result.name)))
@@ -76,6 +74,7 @@ fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
     } else {
         let logged_whole = [
             as_debug::<v1::DeleteTopicsResponse>,
+            as_debug::<v1::PurgeDeletedTopicResponse>,
             as_debug::<v1::DeleteRecordsResponse>,
             as_debug::<v1::ElectLeadersResponse>,
             as_debug::<v1::ReassignPartitionsResponse>,
@@ -94,6 +93,31 @@ fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
         let found = logged_whole.iter().find_map(|as_debug| as_debug(answer));
         found.map_or(Ok(()), |answer| write!(text, "{answer:?}"))
     }
+}
+
+fn write_restore(text: &mut LimitedText, response: &v1::RestoreStoredTopicsResponse) -> fmt::Result {
+    match (&response.progress, &response.error) {
+        (Some(_), _) => text.write_str("the job runs")?,
+        (None, Some(error)) => write!(text, "the job has failed: {:?}", error.message)?,
+        (None, None) => text.write_str("the job has ended")?,
+    }
+    for topic in &response.topics {
+        match topic.state() {
+            v1::RestoreState::Restored => {
+                text.write_str("; ")?;
+                write_restored_topic(text, topic)?;
+            }
+            state => write!(text, "; topic {:?} is {state:?}", topic.name)?,
+        }
+    }
+    Ok(())
+}
+
+fn write_restored_topic(text: &mut LimitedText, topic: &v1::RestoreStoredTopicResponse) -> fmt::Result {
+    let v1::RestoreStoredTopicResponse { name, groups, schema_count, .. } = topic;
+    let restored = groups.iter().filter(|group| group.error.is_none());
+    let groups = Vec::from_iter(restored.map(|group| &group.group_id));
+    write!(text, "topic {name:?}, new schemas: {schema_count}, groups {groups:?}")
 }
 
 fn as_debug<T: Any + fmt::Debug>(answer: &dyn Any) -> Option<&dyn fmt::Debug> {

@@ -59,6 +59,7 @@ on_the_cluster! {
     // The object store can have the topics of all users, and those of other clusters. The operations check
     // the topics, groups and subjects.
     Alter, true: AddVoterRequest, RemoveVoterRequest, RestoreStoredTopicRequest, ClaimStoreRequest;
+    Alter, true: RestoreStoredTopicsRequest;
     Alter, false: ListStoredTopicsRequest;
     Describe, false: ListReassignmentsRequest, ListSetAsideRequest, DescribeFeaturesRequest,
         DescribeBrokerRequest, ListTokensRequest, ListUsersRequest, ListAccessRulesRequest,
@@ -102,7 +103,7 @@ macro_rules! of_everyone {
 
 of_everyone! {
     DescribeClusterRequest, MetadataRequest, WatchMetadataRequest, ListTopicsRequest,
-    ListTransactionsRequest, DescribeCallerRequest
+    ListDeletedTopicsRequest, ListTransactionsRequest, DescribeCallerRequest
 }
 
 /// The requests about topics and other resources with names.
@@ -127,6 +128,10 @@ by_name! {
         access.check_topics(Create, self.topics.iter().map(|topic| &topic.name))
     };
     DeleteTopicsRequest, !self.validate_only, |self, access| access.check_topics(Delete, &self.names);
+    UndeleteTopicRequest, true, |self, access| {
+        [Read, Create, Write].into_iter().try_for_each(|needed| access.check(needed, Resource::topic(&self.name)))
+    };
+    PurgeDeletedTopicRequest, true, |self, access| access.check(Delete, Resource::topic(&self.name));
     DescribeTopicsRequest, false, |self, access| access.check_topics(Describe, &self.names);
     DescribeUsageRequest, false, |self, access| {
         access.check_topics(Describe, &self.topics)?;
@@ -154,6 +159,11 @@ by_name! {
     UpgradeFeaturesRequest, !self.validate_only, |self, access| access.check(Operate, Resource::CLUSTER);
     DeleteSetAsideRequest, true, |self, access| set_aside(access, &self.topics);
     RestoreSetAsideRequest, true, |self, access| set_aside(access, &self.topics);
+    // The errors have the object store's messages, which are about the brokers' setup.
+    SkipLostSegmentRequest, true, |self, access| {
+        access.check(Alter, Resource::CLUSTER)?;
+        access.check(Delete, Resource::topic(&self.topic))
+    };
     DeleteRecordsRequest, true, |self, access| {
         access.check_topics(Delete, self.partitions.iter().map(|partition| &partition.topic))
     };

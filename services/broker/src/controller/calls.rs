@@ -32,6 +32,10 @@ impl ControllerLink {
         create_topics(CreateTopicsRequest) -> CreateTopicsResponse;
         /// Deletes topics.
         delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse;
+        /// Brings a deleted topic back.
+        undelete_topic(UndeleteTopicRequest) -> UndeleteTopicResponse;
+        /// Ends the grace period of a deleted topic.
+        purge_deleted_topic(PurgeDeletedTopicRequest) -> PurgeDeletedTopicResponse;
         /// Adds partitions to a topic.
         create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse;
         /// Changes a topic's configuration.

@@ -132,7 +132,7 @@ impl Reporter {
         }
     }
 
-    /// Sends a report if there is anything to report. Returns whether there was.
+    /// Sends a report if there is anything to report. Returns whether to check again soon.
     async fn report(&mut self) -> bool {
         self.update_controller_problem();
         let set_aside = self.reports.engine.replicas.logs().set_aside();
@@ -144,13 +144,15 @@ impl Reporter {
         let image = self.reports.engine.metadata.snapshot();
         let access = saved_access::report(&self.reports, &image, self.lost.image());
         self.is_access_unheard = access.is_some();
+        let lost_copies = if image.has_deleted_topics() { self.lost_copies().await } else { None };
         let has_news = image.without_isr_count() > 0
+            || lost_copies.is_some()
             || self.may_be_listed
             || self.outdated.is_some()
             || access.is_some();
         if !has_news {
             self.update_leaderless_problems(Reasons::new());
-            return !self.waiting.is_empty();
+            return !self.waiting.is_empty() || image.has_deleted_topics();
         }
         let (replicas, lost, me) =
             (Arc::clone(&self.reports.engine.replicas), self.lost.clone(), self.reports.config.node_id);
@@ -163,6 +165,7 @@ impl Reporter {
             outdated: self.outdated.clone(),
             access,
             access_part: None,
+            lost_copies,
         };
         match self.reports.controller.report_data(request, REPORT_TIMEOUT).await {
             Ok(answer) => {
@@ -182,6 +185,11 @@ impl Reporter {
             Err(error) => self.refused(&error),
         }
         true
+    }
+
+    async fn lost_copies(&self) -> Option<internal::LostCopies> {
+        let replicas = Arc::clone(&self.reports.engine.replicas);
+        blocking::run(move || replicas.lost_copies()).await.ok().flatten()
     }
 
     async fn restore_access(&self, answer: &internal::AccessAnswer) {
@@ -263,8 +271,12 @@ impl Reporter {
             problems.clear(ProblemKind::WaitingPartition, &over.to_string());
         }
         let long: Vec<_> = reasons.iter().filter(|(partition, _)| self.waiting.is_long(partition)).collect();
+        let metadata = &self.reports.engine.metadata;
         for (partition, reason) in &long {
-            let (message, remedy) = reason.describe(partition);
+            let (message, mut remedy) = reason.describe(partition);
+            if metadata.image().topic(partition.topic.as_str()).is_some_and(|topic| topic.uses_tier()) {
+                remedy.insert_str(0, "the uploaded records return from the object store with any leader; ");
+            }
             problems.set(ProblemKind::WaitingPartition, &partition.to_string(), message, remedy);
         }
         if more > 0 && !long.is_empty() {

@@ -32,6 +32,9 @@ fn class_of(name: &str) -> Option<Method> {
         // AdminService
         "CreateTopics"
         | "DeleteTopics"
+        | "ListDeletedTopics"
+        | "UndeleteTopic"
+        | "PurgeDeletedTopic"
         | "ListTopics"
         | "DescribeTopics"
         | "CreatePartitions"
@@ -51,7 +54,9 @@ fn class_of(name: &str) -> Option<Method> {
         | "DeleteSetAside"
         | "ListStoredTopics"
         | "RestoreStoredTopic"
+        | "RestoreStoredTopics"
         | "ClaimStore"
+        | "SkipLostSegment"
         | "DescribeFeatures"
         | "UpgradeFeatures" => Method::Small,
         // ClusterService

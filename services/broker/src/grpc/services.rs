@@ -79,6 +79,9 @@ service!(impl AdminService {
     unary {
         create_topics(v1::CreateTopicsRequest) -> v1::CreateTopicsResponse;
         delete_topics(v1::DeleteTopicsRequest) -> v1::DeleteTopicsResponse;
+        list_deleted_topics(v1::ListDeletedTopicsRequest) -> v1::ListDeletedTopicsResponse;
+        undelete_topic(v1::UndeleteTopicRequest) -> v1::UndeleteTopicResponse;
+        purge_deleted_topic(v1::PurgeDeletedTopicRequest) -> v1::PurgeDeletedTopicResponse;
         list_topics(v1::ListTopicsRequest) -> v1::ListTopicsResponse;
         describe_topics(v1::DescribeTopicsRequest) -> v1::DescribeTopicsResponse;
         create_partitions(v1::CreatePartitionsRequest) -> v1::CreatePartitionsResponse;
@@ -98,7 +101,9 @@ service!(impl AdminService {
         delete_set_aside(v1::DeleteSetAsideRequest) -> v1::DeleteSetAsideResponse;
         list_stored_topics(v1::ListStoredTopicsRequest) -> v1::ListStoredTopicsResponse;
         restore_stored_topic(v1::RestoreStoredTopicRequest) -> v1::RestoreStoredTopicResponse;
+        restore_stored_topics(v1::RestoreStoredTopicsRequest) -> v1::RestoreStoredTopicsResponse;
         claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
+        skip_lost_segment(v1::SkipLostSegmentRequest) -> v1::SkipLostSegmentResponse;
         describe_features(v1::DescribeFeaturesRequest) -> v1::DescribeFeaturesResponse;
         upgrade_features(v1::UpgradeFeaturesRequest) -> v1::UpgradeFeaturesResponse;
     }

@@ -8,6 +8,7 @@
 mod admin;
 mod cluster;
 mod connections;
+mod deleted_topics;
 mod describe;
 mod login;
 mod queues;

@@ -52,6 +52,9 @@ operations! {
 
     create_topics(CreateTopicsRequest) -> CreateTopicsResponse, admin: Admin::create_topics;
     delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse, admin: Admin::delete_topics;
+    list_deleted_topics(ListDeletedTopicsRequest) -> ListDeletedTopicsResponse, admin: Admin::list_deleted_topics;
+    undelete_topic(UndeleteTopicRequest) -> UndeleteTopicResponse, admin: Admin::undelete_topic;
+    purge_deleted_topic(PurgeDeletedTopicRequest) -> PurgeDeletedTopicResponse, admin: Admin::purge_deleted_topic;
     list_topics(ListTopicsRequest) -> ListTopicsResponse, admin: Admin::list_topics;
     describe_topics(DescribeTopicsRequest) -> DescribeTopicsResponse, admin: Admin::describe_topics;
     create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse, admin: Admin::create_partitions;
@@ -73,7 +76,9 @@ operations! {
     upgrade_features(UpgradeFeaturesRequest) -> UpgradeFeaturesResponse, admin: Admin::upgrade_features;
     list_stored_topics(ListStoredTopicsRequest) -> ListStoredTopicsResponse, tiering: Tiering::list_stored_topics;
     restore_stored_topic(RestoreStoredTopicRequest) -> RestoreStoredTopicResponse, tiering: Tiering::restore_stored_topic;
+    restore_stored_topics(RestoreStoredTopicsRequest) -> RestoreStoredTopicsResponse, tiering: Tiering::restore_stored_topics;
     claim_store(ClaimStoreRequest) -> ClaimStoreResponse, tiering: Tiering::claim_store;
+    skip_lost_segment(SkipLostSegmentRequest) -> SkipLostSegmentResponse, tiering: Tiering::skip_lost_segment;
 
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse, cluster: Cluster::describe_cluster;
     describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse, cluster: Cluster::describe_broker;

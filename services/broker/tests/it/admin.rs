@@ -29,7 +29,7 @@ async fn a_topic_is_created_served_described_grown_and_deleted() {
     assert_eq!(described.results[0].topic.as_ref().unwrap().topic_id, topic.topic_id);
 
     let names = vec!["t".to_owned()];
-    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, validate_only: false }).await.unwrap();
+    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, ..Default::default() }).await.unwrap();
     let gone = cluster.admin().describe_topics(describe).await.unwrap_err();
     assert_eq!(api_error(&gone).code, ErrorCode::UnknownTopic);
     let late = cluster.produce(produce_batch("t", 1, batch(&["c"]), v1::Acks::All)).await;

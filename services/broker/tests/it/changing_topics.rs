@@ -11,7 +11,7 @@ use thalweg_proto::v1::subscribe_response::Event;
 
 async fn delete(cluster: &Cluster) {
     let names = vec!["t".to_owned()];
-    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, validate_only: false }).await.unwrap();
+    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, ..Default::default() }).await.unwrap();
 }
 
 async fn delete_records(cluster: &Cluster, before_offset: i64) {

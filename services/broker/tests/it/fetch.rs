@@ -300,7 +300,7 @@ async fn a_stream_seeks_unassigns_and_reports_errors_by_partition() {
     fill(&cluster, "t", 0, &["c"]).await;
     assert!(stream.is_silent().await, "unassigned");
     let names = vec!["doomed".to_owned()];
-    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, validate_only: false }).await.unwrap();
+    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, ..Default::default() }).await.unwrap();
     let data = stream.data().await;
     assert_eq!((data.tag, data.error.unwrap().code()), (9, v1::ErrorCode::UnknownTopic));
 }

@@ -6,6 +6,7 @@ mod balance;
 mod fencing;
 pub mod internal_topics;
 mod preferred_leaders;
+mod purge_topics;
 mod unreachable_leaders;
 mod unregister_coordinators;
 mod voter_health;
@@ -127,6 +128,7 @@ impl Duties {
             fencing::run(&self.brokers, brokers),
             fencing::run(&self.coordinators, coordinators),
             unregister_coordinators::run(&self.quorum, self.config.coordinator_forget_after),
+            purge_topics::run(&self.quorum, self.config.deleted_topic_retention),
             offsets_topic.run(&self.quorum, &self.recoveries, may_have_old_data),
             self.on_demand.transactions.run(&self.quorum, &self.recoveries, may_have_old_data),
             self.on_demand.schemas.run(&self.quorum, &self.recoveries, may_have_old_data),

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use thalweg_core::config::Overrides;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::command::BrokerRef;
+use thalweg_core::metadata::deleted::Deletion;
 use thalweg_core::metadata::limits::{
     MAX_BROKERS, MAX_CONFIG_ENTRIES, MAX_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR,
 };
 use thalweg_core::metadata::recovery::ReplicaState;
+use thalweg_core::metadata::{Command, MetadataImage};
 use thalweg_core::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicName,
 };
@@ -135,6 +137,16 @@ fn aside_topic(topic: wire::SetAsideTopic) -> Result<SetAsideTopic, ApiError> {
         partitions: topic.partitions.into_iter().map(partition).collect::<Result<_, _>>()?,
         name,
     })
+}
+
+/// The command for a broker's report that it lacks partitions of deleted topics.
+pub fn lose_copies(broker: BrokerRef, lost: wire::LostCopies) -> Result<Command, ApiError> {
+    let mut topics = Vec::new();
+    for topic in lost.topics {
+        topics.push((topic_id(&topic.topic_id)?, topic.partitions.into_iter().map(PartitionId).collect()));
+    }
+    let compared = MetadataVersion(lost.metadata_version);
+    Ok(Command::Deletion(Deletion::LoseCopies { broker, compared, topics }))
 }
 
 /// Decodes a topic id.

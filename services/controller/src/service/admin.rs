@@ -7,6 +7,7 @@ use crate::recovery::Recoveries;
 use crate::router::{Router, routed};
 use crate::service::brokers::Brokers;
 use crate::service::coordinators;
+use crate::service::deleted_topics;
 use crate::service::features::Features;
 use crate::service::partitions::Partitions;
 use crate::service::topics::Topics;
@@ -70,6 +71,31 @@ impl AdminService for Admin {
         request: Request<v1::DeleteTopicsRequest>,
     ) -> Answer<v1::DeleteTopicsResponse> {
         routed!(self.router, request, AdminServiceClient::delete_topics, |r| self.topics.delete(r))
+    }
+
+    async fn list_deleted_topics(
+        &self,
+        _: Request<v1::ListDeletedTopicsRequest>,
+    ) -> Answer<v1::ListDeletedTopicsResponse> {
+        Err(ask_a_broker())
+    }
+
+    async fn undelete_topic(
+        &self,
+        request: Request<v1::UndeleteTopicRequest>,
+    ) -> Answer<v1::UndeleteTopicResponse> {
+        routed!(self.router, request, AdminServiceClient::undelete_topic, |r| {
+            deleted_topics::undelete(&self.quorum, r)
+        })
+    }
+
+    async fn purge_deleted_topic(
+        &self,
+        request: Request<v1::PurgeDeletedTopicRequest>,
+    ) -> Answer<v1::PurgeDeletedTopicResponse> {
+        routed!(self.router, request, AdminServiceClient::purge_deleted_topic, |r| {
+            deleted_topics::purge(&self.quorum, r)
+        })
     }
 
     async fn create_partitions(
@@ -206,6 +232,20 @@ impl AdminService for Admin {
         &self,
         _: Request<v1::RestoreStoredTopicRequest>,
     ) -> Answer<v1::RestoreStoredTopicResponse> {
+        Err(ask_a_broker())
+    }
+
+    async fn restore_stored_topics(
+        &self,
+        _: Request<v1::RestoreStoredTopicsRequest>,
+    ) -> Answer<v1::RestoreStoredTopicsResponse> {
+        Err(ask_a_broker())
+    }
+
+    async fn skip_lost_segment(
+        &self,
+        _: Request<v1::SkipLostSegmentRequest>,
+    ) -> Answer<v1::SkipLostSegmentResponse> {
         Err(ask_a_broker())
     }
 

@@ -4,6 +4,7 @@ mod access;
 pub mod admin;
 mod brokers;
 mod coordinators;
+mod deleted_topics;
 pub mod features;
 mod hand_over;
 pub mod internal;

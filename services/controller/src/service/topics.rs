@@ -6,15 +6,19 @@ use crate::quorum::Quorum;
 use futures_util::stream::{self, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_core::config::expand_unit;
 use thalweg_core::metadata::command::{
     AlterTopicConfig, CreatePartitions, CreateTopic, DeleteTopic, PlacementSpec, TopicRef,
 };
+use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
+use thalweg_core::metadata::features::UNDELETE_LEVEL;
 use thalweg_core::metadata::shards::is_reserved;
-use thalweg_core::metadata::{Command, TopicImage};
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, TopicId, TopicName};
+use thalweg_core::metadata::{Command, MetadataImage, TopicImage};
+use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName};
 use thalweg_proto::v1::{self, ReplicaAssignment};
 use thalweg_proto::{ApiError, convert};
+use thalweg_runtime::SystemClock;
 
 /// Maximum number of topics in one request.
 const MAX_TOPICS_PER_REQUEST: usize = 1_000;
@@ -26,6 +30,7 @@ pub struct Topics {
     quorum: Quorum,
     default_partitions: i32,
     default_replication_factor: i32,
+    deleted_topic_retention: Duration,
 }
 
 impl Topics {
@@ -35,6 +40,7 @@ impl Topics {
             quorum,
             default_partitions: config.default_partitions,
             default_replication_factor: config.default_replication_factor,
+            deleted_topic_retention: config.deleted_topic_retention,
         }
     }
 
@@ -101,19 +107,31 @@ impl Topics {
         let delete = |name: String| async move {
             let outcome = match existing_name(&name) {
                 Ok(topic) => {
-                    let command = Command::DeleteTopic(DeleteTopic { topic: TopicRef::Name(topic) });
+                    let command = self.delete_command(topic, request.purge);
                     self.change(&command, request.validate_only).await
                 }
                 Err(error) => Err(error),
             };
             (name, outcome)
         };
+        let before = self.quorum.published().image();
         let mut deleted = stream::iter(request.names).map(delete).buffered(MAX_TOPICS_PER_REQUEST);
         while let Some((name, outcome)) = deleted.next().await {
             let error = note(outcome, &mut metadata_version, single)?;
             results.push(v1::DeleteTopicResult { name, error });
         }
+        log_early_purges(&before, &self.quorum.published().image());
         Ok(v1::DeleteTopicsResponse { results, metadata_version })
+    }
+
+    fn delete_command(&self, name: TopicName, purge: bool) -> Command {
+        let retention_ms = i64::try_from(self.deleted_topic_retention.as_millis()).unwrap_or(i64::MAX);
+        if purge || retention_ms == 0 || self.quorum.published().image().feature_level() < UNDELETE_LEVEL {
+            return Command::DeleteTopic(DeleteTopic { topic: TopicRef::Name(name) });
+        }
+        let start = Timestamp(SystemClock.now_millis());
+        let grace = GracePeriod { start, end: start.saturating_add_millis(retention_ms) };
+        Command::Deletion(Deletion::Begin { name, grace })
     }
 
     /// Adds partitions to a topic.
@@ -206,6 +224,14 @@ impl Topics {
             seed: rand::random(),
             name,
         }))
+    }
+}
+
+/// Logs the oldest deleted topics if newer deletions have pushed them out of the metadata.
+fn log_early_purges(before: &MetadataImage, after: &MetadataImage) {
+    let is_purged = |id| after.deleted_topic(id).is_none() && after.topic_by_id(id).is_none();
+    for purged in before.deleted_topics().take_while(|deleted| is_purged(deleted.topic.id)) {
+        tracing::warn!(topic = %purged.topic.name, "a deleted topic was purged to make room for newer deletions");
     }
 }
 

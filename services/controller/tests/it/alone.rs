@@ -163,7 +163,7 @@ async fn invalid_requests_are_refused_with_the_field() {
     let dry = v1::NewTopic { name: "dry".into(), ..Default::default() };
     let request = v1::CreateTopicsRequest { topics: vec![dry], validate_only: true };
     running.admin.create_topics(request).await.unwrap();
-    let delete = v1::DeleteTopicsRequest { names: vec!["dry".into()], validate_only: false };
+    let delete = v1::DeleteTopicsRequest { names: vec!["dry".into()], ..Default::default() };
     assert_eq!(code(&running.admin.delete_topics(delete).await.unwrap_err()), ErrorCode::UnknownTopic);
 
     let stale = wire::AllocateProducerIdsRequest { broker_id: 0, broker_epoch: epoch - 1 };
@@ -246,7 +246,7 @@ async fn a_request_that_is_repeated_gets_the_topic_that_it_created() {
     assert_eq!(create("another").await, Err(ErrorCode::TopicAlreadyExists));
     assert_eq!(create("").await, Err(ErrorCode::TopicAlreadyExists));
     assert_eq!(create(&"x".repeat(65)).await, Err(ErrorCode::InvalidRequest));
-    let delete = v1::DeleteTopicsRequest { names: vec!["t".into()], validate_only: false };
+    let delete = v1::DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() };
     running.admin.delete_topics(delete).await.unwrap();
     let topic = v1::NewTopic { name: "t".into(), request_id: "one".into(), ..Default::default() };
     let request = v1::CreateTopicsRequest { topics: vec![topic], validate_only: false };

@@ -299,7 +299,7 @@ async fn the_internal_topic_waits_for_brokers_and_is_protected_from_users() {
     group.register(1, 1).await;
     until_shards(&group, [0], [6]).await;
 
-    let delete = v1::DeleteTopicsRequest { names: vec![OFFSETS_TOPIC.into()], validate_only: false };
+    let delete = v1::DeleteTopicsRequest { names: vec![OFFSETS_TOPIC.into()], ..Default::default() };
     let refused = group.admin(1).delete_topics(delete).await.unwrap_err();
     assert_eq!(code(&refused), ErrorCode::PolicyViolation);
     let grow = v1::CreatePartitionsRequest {

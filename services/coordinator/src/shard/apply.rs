@@ -29,6 +29,7 @@ impl Shard {
         if changes.is_empty() {
             return;
         }
+        self.save_replaced_offsets(id, &mut changes, topics.image());
         let most = self.most_bytes(topics);
         let write = self.replies.next_write();
         let entry = self.groups.entry(id.clone()).or_default();

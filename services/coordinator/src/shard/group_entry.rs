@@ -161,7 +161,7 @@ impl GroupEntry {
                 applied.assigned |= value.as_ref().is_some_and(|value| value.target_epoch != before);
                 self.group.replay(change);
             }
-            Change::Classic(_) => self.group.replay(change),
+            Change::Classic(_) | Change::Replaced(..) => self.group.replay(change),
             Change::Offset(..) if self.group.pending.is_empty() => self.group.replay(change),
             Change::Offset(topic, partition, _) | Change::Pending(topic, partition, _) => {
                 let at = (topic.clone(), *partition);

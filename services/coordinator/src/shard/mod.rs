@@ -24,6 +24,7 @@ mod apply;
 mod call;
 mod classic;
 mod config;
+mod deleted_topics;
 mod describe;
 mod group_entry;
 mod heartbeat;
@@ -32,6 +33,7 @@ mod mixed;
 mod offsets;
 mod pending_replies;
 mod queues;
+mod saved_offsets;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -223,6 +225,7 @@ impl Shard {
             ShardCall::CommitTransactionOffsets(request) => {
                 self.commit_transaction_offsets(id, request, rules, topics, now, out)
             }
+            ShardCall::RestoreOffsets(request) => self.restore_offsets(id, request, topics, now, out),
             ShardCall::ForMember { group, member, caller, commit } => {
                 match self.check_owner(&group, &caller, &member, None) {
                     Ok(()) => self.handle_by(rules, id, *commit, topics, now, out),

@@ -26,7 +26,9 @@ pub(super) fn bytes_at_most(change: &Change) -> usize {
     let partitions = |count: usize| count.saturating_mul(PARTITION_BYTES);
     RECORD_BYTES
         + match change {
-            Change::Offset(_, _, offset) => offset.as_ref().map_or(0, |offset| offset.metadata.len()),
+            Change::Offset(_, _, offset) | Change::Replaced(_, _, offset) => {
+                offset.as_ref().map_or(0, |offset| offset.metadata.len())
+            }
             Change::Pending(_, _, pending) => {
                 pending.as_ref().map_or(0, |pending| pending.offset.metadata.len())
             }

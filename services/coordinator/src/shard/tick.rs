@@ -54,6 +54,7 @@ impl Shard {
             match timer {
                 Timer::Topics => self.topics_changed(topics, now, out),
                 Timer::Offsets => {
+                    self.settle_replaced_offsets(topics, now, out);
                     self.expire_offsets(topics, now, out);
                     self.expire_ended_transactions(now, out);
                     // If the retention is shorter than the check interval, check as often as the retention.
@@ -178,6 +179,7 @@ impl Shard {
             names = same_rights.then(|| all.cloned().collect());
         }
         self.queues_follow_topics(topics, now, out);
+        self.settle_replaced_offsets(topics, now, out);
         let is_affected =
             |group: &Group| names.as_ref().is_none_or(|names| group.may_read_any(names, topics));
         let affected = self.groups.iter().filter(|(_, entry)| is_affected(&entry.group));
@@ -211,7 +213,7 @@ impl Shard {
     /// Removes expired offsets. Resets offsets of topics that were created again while no coordinator served
     /// the shard. Offsets of deleted topics are kept for the usual time, because the topic may be created
     /// again. They are removed earlier if the shard has many offsets. Offsets of a topic that may be set aside
-    /// expire only with their whole group.
+    /// or undeleted expire only with their whole group.
     fn expire_offsets(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let mut known: BTreeMap<TopicName, Option<KnownTopic>> = BTreeMap::new();
         let is_crowded = self.offsets > self.config.max_offsets / 2;
@@ -223,6 +225,7 @@ impl Shard {
         for id in ids {
             let group = self.group(&id);
             let (mut former, mut gone) = (BTreeSet::new(), BTreeSet::new());
+            let mut may_return = BTreeSet::new();
             let pending = group.pending.iter().map(|(at, pending)| (at, &pending.offset));
             for ((name, _), offset) in group.offsets.iter().chain(pending) {
                 let topic = match known.get(name) {
@@ -231,7 +234,10 @@ impl Shard {
                 };
                 match topic {
                     Some(topic) if !offset.is_of(topic.id) => drop(former.insert(name.clone())),
-                    None if is_crowded && !may_be_set_aside(name) => drop(gone.insert(name.clone())),
+                    None if may_be_set_aside(name) || self.keeps_for_undelete(offset, topics.image()) => {
+                        may_return.insert(name.clone());
+                    }
+                    None if is_crowded => drop(gone.insert(name.clone())),
                     _ => {}
                 }
             }
@@ -251,9 +257,10 @@ impl Shard {
                 GroupState::Assigning | GroupState::Reconciling => Vec::new(),
             };
             if !group.members.is_empty() || classic.state() != GroupState::Empty {
-                // A pattern does not match a topic that is set aside, so it would count as not read.
-                expired
-                    .retain(|change| !matches!(change, Change::Offset(name, ..) if may_be_set_aside(name)));
+                // A pattern does not match a topic that is missing, so it would count as not read.
+                expired.retain(
+                    |change| !matches!(change, Change::Offset(name, ..) if may_return.contains(name)),
+                );
             }
             self.apply(&id, expired, topics, now, out);
         }

@@ -1,5 +1,6 @@
 //! `thalweg topic`.
 
+mod deleted;
 mod moves;
 mod trim;
 mod usage;
@@ -55,7 +56,10 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 OutputFormat::Json => print_one_or_all(created),
             }
         }
-        TopicCommand::List { search, unhealthy } => {
+        TopicCommand::List { search, deleted: true, .. } => {
+            deleted::list(global, &admin, &search.unwrap_or_default()).await
+        }
+        TopicCommand::List { search, unhealthy, deleted: false } => {
             let request = proto::ListTopicsRequest {
                 name_contains: search.unwrap_or_default(),
                 only_unhealthy: unhealthy,
@@ -100,18 +104,28 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 OutputFormat::Json => print_json(&json!({"name": name, "configs": stored})),
             }
         }
-        TopicCommand::Delete { names } => {
+        TopicCommand::Delete { names, purge } => {
             permissions::require_for_several(&admin, Operation::Delete, ResourceType::Topic, &names).await?;
             let mut deleted = Vec::new();
             let mut failures = Failures::new(names.len());
             for name in names {
                 let refuse = |error: ClientError| match error.code() {
+                    Some(ErrorCode::UnknownTopic) if purge => {
+                        CliError::failed(error).with_hint("if it is deleted already: thalweg topic purge")
+                    }
                     Some(ErrorCode::UnknownTopic) => {
                         CliError::failed(error).with_hint("list the topics: thalweg topic list")
                     }
                     _ => refused(error, Some(&name)),
                 };
-                if let Err(error) = change(&admin, admin.delete_topic(&name), refuse).await {
+                let request = async {
+                    if purge {
+                        admin.delete_and_purge_topic(&name).await
+                    } else {
+                        admin.delete_topic(&name).await
+                    }
+                };
+                if let Err(error) = change(&admin, request, refuse).await {
                     failures.add(error)?;
                     continue;
                 }
@@ -126,6 +140,11 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 OutputFormat::Json => print_one_or_all(deleted),
             }
         }
+        TopicCommand::Undelete { name, id, accept_loss } => {
+            let request = proto::UndeleteTopicRequest { name, topic_id: id.unwrap_or_default(), accept_loss };
+            deleted::undelete(global, &admin, request).await
+        }
+        TopicCommand::Purge { name, id } => deleted::purge(global, &admin, &name, id.as_deref()).await,
         TopicCommand::Trim(args) => trim::run(global, &admin, args).await,
         TopicCommand::Copy(args) => thalweg_cli_records::copy(global, args).await,
         TopicCommand::Reassign { name, partitions, replicas, cancel, wait } => {

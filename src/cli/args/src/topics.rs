@@ -46,6 +46,9 @@ pub enum TopicCommand {
         /// Show only topics with a partition that is offline or under-replicated, internal topics too
         #[arg(long, env = "THALWEG_UNHEALTHY", value_parser = FalseyValueParser::new())]
         unhealthy: bool,
+        /// Show the deleted topics that can be undeleted
+        #[arg(long, env = "THALWEG_DELETED_TOPICS", value_parser = FalseyValueParser::new(), conflicts_with = "unhealthy")]
+        deleted: bool,
     },
     /// Show the sizes of topics, and how much is written and read in one second
     Usage {
@@ -80,12 +83,41 @@ pub enum TopicCommand {
         #[arg(short, long, env = "THALWEG_NEW_PARTITIONS", value_name = "N", allow_hyphen_values = true)]
         partitions: Option<i32>,
     },
-    /// Delete topics and all their records
-    #[command(visible_alias = "rm")]
+    /// Delete topics
+    #[command(
+        visible_alias = "rm",
+        after_help = "The names are free at once. The data is kept for a day (the controllers' --deleted-topic-retention), or until a disk
+needs the space. During that time, `thalweg topic undelete` brings a topic back."
+    )]
     Delete {
         /// Names of the topics
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
+        /// Remove the data without a grace period. This cannot be undone
+        #[arg(long, env = "THALWEG_PURGE", value_parser = FalseyValueParser::new())]
+        purge: bool,
+    },
+    /// Bring a deleted topic back, with its records and the offsets of its groups
+    #[command(after_help = "Examples:
+  thalweg topic list --deleted
+  thalweg topic undelete events")]
+    Undelete {
+        /// Name of the topic
+        name: String,
+        /// Id of the topic, if several deleted topics have this name
+        #[arg(long, env = "THALWEG_TOPIC_ID", value_name = "ID", allow_hyphen_values = true)]
+        id: Option<String>,
+        /// Also undelete the topic if partitions have lost records, because disks have filled up or were lost
+        #[arg(long, env = "THALWEG_ACCEPT_LOSS", value_parser = FalseyValueParser::new())]
+        accept_loss: bool,
+    },
+    /// Remove the data of a deleted topic now, so that it cannot be undeleted
+    Purge {
+        /// Name of the deleted topic. An existing topic with this name is not affected
+        name: String,
+        /// Id of the topic [default: all deleted topics with this name]
+        #[arg(long, env = "THALWEG_TOPIC_ID", value_name = "ID", allow_hyphen_values = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        id: Option<String>,
     },
     /// Delete the oldest records of a topic
     #[command(

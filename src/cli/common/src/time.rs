@@ -32,6 +32,12 @@ pub fn now() -> Timestamp {
     Timestamp(thalweg_runtime::SystemClock.now_millis())
 }
 
+/// Formats a time as RFC 3339 in UTC, in whole seconds.
+pub fn utc_text(time: Timestamp) -> String {
+    let whole = jiff::Timestamp::from_second(time.as_millis().div_euclid(1_000));
+    whole.map_or_else(|_| time.to_string(), |whole| whole.to_string())
+}
+
 impl FromStr for Moment {
     type Err = String;
 

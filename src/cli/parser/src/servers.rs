@@ -119,6 +119,9 @@ pub struct DevArgs {
     /// Number of coordinators, which manage consumer groups
     #[arg(long, env = "THALWEG_DEV_COORDINATORS", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=MAX_DEV_NODES))]
     pub coordinators: u16,
+    /// How long a deleted topic can be undeleted. Its data is kept for this time. 0s: deletions are final
+    #[arg(long, env = "THALWEG_DELETED_TOPIC_RETENTION", value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    pub deleted_topic_retention: Duration,
     #[command(flatten)]
     pub connection_limits: ConnectionLimitArgs,
     #[command(flatten)]
@@ -220,6 +223,9 @@ pub struct ControllerArgs {
     /// Default replication factor of new topics
     #[arg(long, env = "THALWEG_DEFAULT_REPLICATION_FACTOR", value_name = "R", default_value_t = controller::DEFAULT_REPLICATION_FACTOR, value_parser = clap::value_parser!(i32).range(1..=1_000))]
     pub default_replication_factor: i32,
+    /// How long a deleted topic can be undeleted. Its data is kept for this time. 0s: deletions are final
+    #[arg(long, env = "THALWEG_DELETED_TOPIC_RETENTION", value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+    pub deleted_topic_retention: Duration,
     /// A broker that sends no heartbeat for this time is considered dead
     #[arg(long, env = "THALWEG_BROKER_SESSION", value_name = "TIME", default_value = "9s", value_parser = parse_duration)]
     pub broker_session: Duration,

@@ -90,7 +90,7 @@ impl BenchTopic {
         if self.made {
             self.client
                 .admin()
-                .delete_topic(&self.name)
+                .delete_and_purge_topic(&self.name)
                 .await
                 .map_err(|error| refused(error, Some(&self.name)))?;
         }

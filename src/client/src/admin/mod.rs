@@ -3,6 +3,7 @@
 mod access;
 mod cluster;
 mod delays;
+mod deleted_topics;
 mod groups;
 mod offsets;
 mod placement;

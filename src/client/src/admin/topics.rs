@@ -49,9 +49,19 @@ impl Admin {
         }
     }
 
-    /// Deletes a topic and all its records.
+    /// Deletes a topic. During a grace period, by default a day, [`Admin::undelete_topic`] brings it back.
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
-        let request = proto::DeleteTopicsRequest { names: vec![name.to_owned()], validate_only: false };
+        self.delete_one(name, false).await
+    }
+
+    /// Deletes a topic and all its records without a grace period. This cannot be undone.
+    pub async fn delete_and_purge_topic(&self, name: &str) -> Result<(), ClientError> {
+        self.delete_one(name, true).await
+    }
+
+    async fn delete_one(&self, name: &str, purge: bool) -> Result<(), ClientError> {
+        let request =
+            proto::DeleteTopicsRequest { names: vec![name.to_owned()], validate_only: false, purge };
         let was_there = self.client.refresh(name).await.is_ok();
         let delete = |channel| {
             let request = request.clone();
@@ -66,13 +76,29 @@ impl Admin {
         Ok(())
     }
 
-    /// Deletes up to 1,000 topics and all their records with one call. Each topic succeeds or fails on its
-    /// own. The results are in the order of `names`.
+    /// Deletes up to 1,000 topics with one call. Each topic succeeds or fails on its own. The results are in
+    /// the order of `names`.
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        self.delete_many(names, false).await
+    }
+
+    /// Like [`Admin::delete_topics`], without a grace period. This cannot be undone.
+    pub async fn delete_and_purge_topics(
+        &self,
+        names: &[String],
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        self.delete_many(names, true).await
+    }
+
+    async fn delete_many(
+        &self,
+        names: &[String],
+        purge: bool,
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         if let [name] = names {
-            return Ok(vec![self.delete_topic(name).await]);
+            return Ok(vec![self.delete_one(name, purge).await]);
         }
-        let request = proto::DeleteTopicsRequest { names: names.to_vec(), validate_only: false };
+        let request = proto::DeleteTopicsRequest { names: names.to_vec(), validate_only: false, purge };
         let delete = |channel| {
             let request = request.clone();
             async move { admin(channel).delete_topics(request).await }

@@ -183,6 +183,9 @@ macro_rules! unsupported {
 }
 
 unsupported! {
+    list_deleted_topics(ListDeletedTopicsRequest) -> ListDeletedTopicsResponse;
+    undelete_topic(UndeleteTopicRequest) -> UndeleteTopicResponse;
+    purge_deleted_topic(PurgeDeletedTopicRequest) -> PurgeDeletedTopicResponse;
     list_topics(ListTopicsRequest) -> ListTopicsResponse;
     describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse;
     alter_configs(AlterConfigsRequest) -> AlterConfigsResponse;
@@ -198,7 +201,9 @@ unsupported! {
     delete_set_aside(DeleteSetAsideRequest) -> DeleteSetAsideResponse;
     list_stored_topics(ListStoredTopicsRequest) -> ListStoredTopicsResponse;
     restore_stored_topic(RestoreStoredTopicRequest) -> RestoreStoredTopicResponse;
+    restore_stored_topics(RestoreStoredTopicsRequest) -> RestoreStoredTopicsResponse;
     claim_store(ClaimStoreRequest) -> ClaimStoreResponse;
+    skip_lost_segment(SkipLostSegmentRequest) -> SkipLostSegmentResponse;
 }
 
 #[tonic::async_trait]

@@ -216,7 +216,7 @@ pub(crate) async fn delete(call: &Call, request: DeleteTopicsRequest) -> DeleteT
     for some in allowed.chunks(MAX_TOPICS) {
         match call
             .operations
-            .delete_topics(v1::DeleteTopicsRequest { names: some.to_vec(), validate_only: false })
+            .delete_topics(v1::DeleteTopicsRequest { names: some.to_vec(), ..Default::default() })
             .await
         {
             Ok(answer) => results

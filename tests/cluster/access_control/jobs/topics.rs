@@ -39,4 +39,16 @@ pub const JOBS: &[Job] = &[
         job.prepare(&[CREATE]);
         job.changes("topic delete TOPIC", &[lacks("topic list --search TOPIC", "TOPIC")]);
     }),
+    ("list deleted topics", |job| {
+        job.prepare(&[CREATE, "topic delete TOPIC"]);
+        job.lists("topic list --deleted", "TOPIC");
+    }),
+    ("undelete a topic", |job| {
+        job.prepare(&[CREATE, "topic delete TOPIC"]);
+        job.changes("topic undelete TOPIC", &[shows("topic list --search TOPIC", "TOPIC")]);
+    }),
+    ("purge a deleted topic", |job| {
+        job.prepare(&[CREATE, "topic delete TOPIC"]);
+        job.changes("topic purge TOPIC", &[lacks("topic list --deleted --search TOPIC", "TOPIC")]);
+    }),
 ];

@@ -66,7 +66,20 @@ pub fn all(name: &str) -> Vec<Call> {
             "AdminService",
             "DeleteTopics",
             &[(Delete, Topic)],
-            v1::DeleteTopicsRequest { names: names(), validate_only: true },
+            v1::DeleteTopicsRequest { names: names(), validate_only: true, purge: false },
+        ),
+        call("AdminService", "ListDeletedTopics", &[], v1::ListDeletedTopicsRequest {}),
+        call(
+            "AdminService",
+            "UndeleteTopic",
+            &[(Read, Topic), (Create, Topic), (Write, Topic)],
+            v1::UndeleteTopicRequest { name: names().remove(0), ..Default::default() },
+        ),
+        call(
+            "AdminService",
+            "PurgeDeletedTopic",
+            &[(Delete, Topic)],
+            v1::PurgeDeletedTopicRequest { name: names().remove(0), ..Default::default() },
         ),
         call("AdminService", "ListTopics", &[], v1::ListTopicsRequest::default()),
         call(
@@ -105,6 +118,12 @@ pub fn all(name: &str) -> Vec<Call> {
                 }],
                 ..Default::default()
             },
+        ),
+        call(
+            "AdminService",
+            "SkipLostSegment",
+            &[(Alter, Cluster), (Delete, Topic)],
+            v1::SkipLostSegmentRequest { topic: name(), ..Default::default() },
         ),
         call("ClusterService", "DescribeCluster", &[], v1::DescribeClusterRequest {}),
         call("ClusterService", "DescribeBroker", &[(Describe, Cluster)], v1::DescribeBrokerRequest {}),
@@ -424,7 +443,14 @@ pub fn all(name: &str) -> Vec<Call> {
     for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
         calls.push(call("AdminService", method, operate, empty()));
     }
-    for method in ["AddVoter", "RemoveVoter", "ListStoredTopics", "RestoreStoredTopic", "ClaimStore"] {
+    for method in [
+        "AddVoter",
+        "RemoveVoter",
+        "ListStoredTopics",
+        "RestoreStoredTopic",
+        "RestoreStoredTopics",
+        "ClaimStore",
+    ] {
         calls.push(call("AdminService", method, alter, empty()));
     }
     for method in ["ListReassignments", "ListSetAside", "DescribeFeatures"] {

@@ -181,7 +181,7 @@ async fn a_wildcard_opens_a_users_topic_with_a_reserved_name_only_while_it_exist
 
     let mut admin = AdminServiceClient::with_interceptor(cluster.channel.clone(), with_token(&token));
     admin
-        .delete_topics(v1::DeleteTopicsRequest { names: vec!["__delayed".into()], validate_only: false })
+        .delete_topics(v1::DeleteTopicsRequest { names: vec!["__delayed".into()], ..Default::default() })
         .await
         .unwrap();
     assert_eq!(end_of(fetched).await, ErrorCode::PermissionDenied);

@@ -78,6 +78,27 @@ impl AdminService for FakeController {
         Ok(Answer::new(v1::AlterConfigsResponse { configs: request.set, metadata_version }))
     }
 
+    async fn list_deleted_topics(
+        &self,
+        _: Request<v1::ListDeletedTopicsRequest>,
+    ) -> Result<Answer<v1::ListDeletedTopicsResponse>, Status> {
+        unsupported()
+    }
+
+    async fn undelete_topic(
+        &self,
+        _: Request<v1::UndeleteTopicRequest>,
+    ) -> Result<Answer<v1::UndeleteTopicResponse>, Status> {
+        unsupported()
+    }
+
+    async fn purge_deleted_topic(
+        &self,
+        _: Request<v1::PurgeDeletedTopicRequest>,
+    ) -> Result<Answer<v1::PurgeDeletedTopicResponse>, Status> {
+        unsupported()
+    }
+
     async fn list_topics(
         &self,
         _: Request<v1::ListTopicsRequest>,
@@ -221,6 +242,20 @@ impl AdminService for FakeController {
         &self,
         _: Request<v1::RestoreStoredTopicRequest>,
     ) -> Result<Answer<v1::RestoreStoredTopicResponse>, Status> {
+        unsupported()
+    }
+
+    async fn restore_stored_topics(
+        &self,
+        _: Request<v1::RestoreStoredTopicsRequest>,
+    ) -> Result<Answer<v1::RestoreStoredTopicsResponse>, Status> {
+        unsupported()
+    }
+
+    async fn skip_lost_segment(
+        &self,
+        _: Request<v1::SkipLostSegmentRequest>,
+    ) -> Result<Answer<v1::SkipLostSegmentResponse>, Status> {
         unsupported()
     }
 

@@ -158,7 +158,7 @@ async fn a_poll_seeks_limits_resets_and_commits_by_cursor() {
     assert_eq!(values(&strict.poll_with(cluster, sought).await.partitions), ["d"]);
     // The topic is deleted.
     let names = vec!["t".to_owned()];
-    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, validate_only: false }).await.unwrap();
+    cluster.admin().delete_topics(v1::DeleteTopicsRequest { names, ..Default::default() }).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 

@@ -14,6 +14,7 @@ mod waiters;
 mod workers;
 
 use super::call::{CallId, ClientOfCall, Now, Output, QueueOrder, QueueResult, Rules, WriteId};
+use super::deleted_topics::can_keep_deleted;
 use super::pending_replies::PendingReply;
 use super::timers::Timer;
 use super::topics::ImageTopics;
@@ -271,11 +272,15 @@ impl Shard {
     }
 
     /// The regular check of a queue. The state of a missing topic is kept as long as a group's offsets, because the
-    /// topic may be restored. Without a restore of the controllers, it was deleted.
+    /// topic may be restored. Without a restore of the controllers, it was deleted, and its state stays
+    /// during the grace period.
     pub(super) fn check_queue(&mut self, id: &GroupId, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let (room, config) = (self.queues.partition_room(), &self.config);
         let keep =
             if topics.image().was_recovered() { config.offsets_retention } else { config.image_settles * 6 };
+        let Sizes { partitions, ranges, .. } = self.queues.sizes;
+        let has_room = can_keep_deleted(partitions, MAX_PARTITIONS) && can_keep_deleted(ranges, MAX_RANGES);
+        let is_kept = |topic: TopicId| has_room && topics.image().deleted_topic(topic).is_some();
         self.with_queue(&mut Context { id, topics, now, out }, |entry, time| {
             entry.check_at = None;
             entry.workers.expire(now.mono);
@@ -283,7 +288,8 @@ impl Shard {
             entry.queue.check_logs();
             let since = |topic| (topic, entry.absent_since.get(&topic).copied().unwrap_or(now.mono));
             entry.absent_since = entry.queue.absent_topics().into_iter().map(since).collect();
-            for (topic, _) in entry.absent_since.iter().filter(|(_, since)| now.mono >= **since + keep) {
+            let expired = entry.absent_since.iter().filter(|(_, since)| now.mono >= **since + keep);
+            for (topic, _) in expired.filter(|(topic, _)| !is_kept(**topic)) {
                 entry.queue.forget_topic(Some(*topic), None, time);
                 entry.must_write = true;
             }

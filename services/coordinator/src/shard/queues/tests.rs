@@ -1,13 +1,17 @@
 //! The rules that a shard adds to a queue: durability, failover, waiting calls, retries and limits.
 
 use crate::shard::tests::{Rig, commit};
-use crate::shard::{CallId, ClusterTopics, GroupConfig, Now, Output, QueueResult, Shard, ShardCall};
+use crate::shard::{
+    CallId, ClusterTopics, GroupConfig, ImageTopics, Now, Output, QueueResult, Shard, ShardCall,
+};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 use thalweg_core::group::GroupId;
 use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::features::QUEUES_LEVEL;
+use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
+use thalweg_core::metadata::features::{self, QUEUES_LEVEL};
+use thalweg_core::metadata::{Command, dry_run};
 use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
 use thalweg_core::queue::{CopyOrder, Order, QueueRecord, ScanFrom, ScanOrder, ScanResult, Scanned};
 use thalweg_core::{ErrorCode, PartitionId};
@@ -157,6 +161,14 @@ impl Fixture {
         self.now.mono = end;
     }
 
+    fn change_metadata(&mut self, command: &Command) {
+        let (_, image) = dry_run(self.topics.image(), command).unwrap();
+        self.topics = self.topics.with_image(image.into());
+        let mut out = Output::default();
+        self.shard.topics_changed(&self.topics, self.now, &mut out);
+        self.process(out);
+    }
+
     /// Lets another coordinator load the shard from the durable records.
     fn fail_over(&mut self) {
         self.shard = Shard::new(PartitionId(0), GroupConfig::default());
@@ -302,6 +314,22 @@ fn locks_and_settlements_survive_a_failover() {
     let poll = fixture.send(lock(3));
     assert_eq!(fixture.delivered(poll), [(2..3, 1)]);
     assert_eq!(failure(fixture.ask(settle(2, 1, v1::Outcome::Accept))), None);
+}
+
+#[test]
+fn a_queue_continues_in_an_undeleted_topic() {
+    let mut fixture = Fixture::new(2);
+    fixture.change_metadata(&features::finalize(fixture.topics.image(), features::UNDELETE_LEVEL));
+    fixture.send(lock(1));
+    assert_eq!(failure(fixture.ask(settle(1, 0, v1::Outcome::Accept))), None);
+    let topic = fixture.topics.image().topic(TOPIC).cloned().unwrap();
+    let delete = Deletion::Begin { name: topic.name.clone(), grace: GracePeriod::default() };
+    fixture.change_metadata(&Command::Deletion(delete));
+    fixture.pass(3_600_000);
+    fixture.change_metadata(&Command::Deletion(Deletion::Undo { id: topic.id, accept_loss: false }));
+
+    let poll = fixture.send(lock(2));
+    assert_eq!(fixture.delivered(poll), [(1..2, 1)]);
 }
 
 #[test]

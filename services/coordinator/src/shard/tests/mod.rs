@@ -2,11 +2,13 @@
 
 mod bounds;
 mod client;
+mod deleted_topics;
 mod failover;
 mod load;
 mod members;
 mod offsets;
 mod random;
+mod saved_offsets;
 mod transactions;
 mod waits;
 

@@ -122,7 +122,9 @@ async fn delete(admin: &Admin, args: &ScaleBench, names: &[String]) -> Result<f6
         .map(|names| {
             let (admin, names) = (admin.clone(), names.to_vec());
             async move {
-                for topic in admin.delete_topics(&names).await.map_err(|error| refused(error, None))? {
+                for topic in
+                    admin.delete_and_purge_topics(&names).await.map_err(|error| refused(error, None))?
+                {
                     topic.map_err(|error| refused(error, None))?;
                 }
                 Ok::<_, CliError>(())

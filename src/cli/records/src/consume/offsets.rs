@@ -101,6 +101,12 @@ fn change(change: &Change) -> Value {
             "producer": pending.as_ref().map(|pending| pending.producer_id.get()),
             "producer_epoch": pending.as_ref().map(|pending| pending.producer_epoch.get()),
         }),
+        Change::Replaced(topic, partition, committed) => json!({
+            "kind": "replaced_offset",
+            "topic_id": topic.to_string(),
+            "partition": partition.get(),
+            "offset": committed.as_ref().map(|committed| committed.offset.get()),
+        }),
         Change::Group(None) => json!({"kind": "group", "deleted": true}),
         Change::Group(Some(group)) => json!({
             "kind": "group",

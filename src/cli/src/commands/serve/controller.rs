@@ -53,6 +53,7 @@ async fn config(args: ControllerArgs) -> Result<ControllerConfig, CliError> {
         advertise: args.advertise.as_ref().map(endpoint).transpose()?,
         default_partitions: args.default_partitions,
         default_replication_factor: args.default_replication_factor,
+        deleted_topic_retention: args.deleted_topic_retention,
         broker_session: args.broker_session,
         coordinator_session: args.coordinator_session,
         coordinator_forget_after: args.coordinator_forget_after,

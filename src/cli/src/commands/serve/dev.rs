@@ -279,6 +279,7 @@ async fn start_controllers(
             offsets_topic_replication_factor: default_replication_factor,
             transactions_topic_partitions: INTERNAL_TOPIC_PARTITIONS,
             transactions_topic_replication_factor: default_replication_factor,
+            deleted_topic_retention: args.deleted_topic_retention,
             cluster_id: cluster_id.clone(),
             tls: tls.cloned(),
             ..ControllerConfig::new(node_id, voters.clone(), node_folder(&args.data_dir, "controller", index))

@@ -34,7 +34,7 @@ struct Shared {
 pub async fn run(global: &Global, client: &Client, args: &HeartbeatsBench) -> Result<Report, CliError> {
     let topic = create_topic(client, args.partitions, args.replication_factor).await?;
     let report = measure(global, client, args, &topic).await;
-    client.admin().delete_topic(&topic).await.map_err(|error| refused(error, Some(&topic)))?;
+    client.admin().delete_and_purge_topic(&topic).await.map_err(|error| refused(error, Some(&topic)))?;
     report
 }
 
