@@ -49,6 +49,8 @@ impl Listing {
         let own: HashSet<_> = manifest.own_keys().collect();
         let number = manifest.id().map_or(0, |id| id.number);
         let is_unused = |key: &Path, object: &Object| match object {
+            // A skipped object can still have intact records. It stays until they expire.
+            Object::Log(id) if manifest.is_in_gap(id.base) => false,
             Object::Log(id) | Object::Bundle(id) => {
                 id.leader_epoch <= leader_epoch && id.base < kept_from && !segments.contains(id)
             }
@@ -78,23 +80,55 @@ impl Listing {
         manifest.own_keys().all(|key| self.objects.contains_key(&key))
     }
 
-    /// The newest manifest that can be read, or else one that is made from the bundles.
+    /// Whether the folder has no later manifest than this one, and it was not made from the bundles.
+    pub fn is_newest(&self, manifest: &Manifest) -> bool {
+        match self.manifests().next() {
+            Some(newest) => manifest.id() == Some(newest),
+            None => manifest.segments().is_empty(),
+        }
+    }
+
+    /// The newest manifest. If it is lost, one that is made from an earlier manifest and from the bundles.
     pub async fn newest(&self, store: &dyn ObjectStore, tier: &TierReader) -> Result<Manifest, TierError> {
         let mut loss = None;
         for id in Vec::from_iter(self.manifests()) {
             match Manifest::load(store, self.folder.clone(), id).await {
                 Err(error) if error.is_loss() => loss = Some(error),
+                Ok(earlier) if loss.is_some() => return self.extend(store, tier, earlier).await,
                 loaded => return loaded,
             }
         }
-        let base =
-            |(object, _): &(Object, u64)| if let Object::Bundle(id) = object { Some(id.base) } else { None };
-        let bases = Vec::from_iter(self.objects.values().filter_map(base));
-        let Some((first, last)) = bases.iter().min().zip(bases.iter().max()) else {
+        let Some((first, last)) = self.bases().min().zip(self.bases().max()) else {
             return loss.map_or_else(|| Ok(Manifest::new(self.folder.clone(), Offset::ZERO)), Err);
         };
-        let rebuilt = self.rebuild(store, tier, *first, last.advance(1)).await?;
+        let rebuilt = self.rebuild(store, tier, first, last.advance(1)).await?;
         rebuilt.ok_or_else(|| loss.unwrap_or_else(|| TierError::Damaged(self.folder.prefix().clone())))
+    }
+
+    /// The first offsets of the segments that have a bundle.
+    fn bases(&self) -> impl Iterator<Item = Offset> {
+        self.objects.values().filter_map(|(object, _)| match object {
+            Object::Bundle(id) => Some(id.base),
+            _ => None,
+        })
+    }
+
+    /// Appends the later segments of the folder to a manifest, if they continue it without a gap.
+    pub async fn extend(
+        &self,
+        store: &dyn ObjectStore,
+        tier: &TierReader,
+        mut manifest: Manifest,
+    ) -> Result<Manifest, TierError> {
+        let end = manifest.end();
+        let Some(last) = self.bases().max() else { return Ok(manifest) };
+        if let Some(later) = self.rebuild(store, tier, end, last.advance(1)).await?
+            && later.segments().first().is_some_and(|first| first.id.base == end)
+        {
+            manifest.add_epochs(later.epochs().entries().iter().filter(|entry| entry.start >= end).copied());
+            later.segments().iter().try_for_each(|segment| manifest.append(segment.clone()))?;
+        }
+        Ok(manifest)
     }
 
     /// Makes a lost manifest again from the bundles: one from `start` to `end` or further. `None` if segments are missing.
@@ -142,16 +176,4 @@ impl Listing {
         chain.into_iter().rev().try_for_each(|segment| manifest.append(segment))?;
         Ok(Some(manifest))
     }
-}
-
-/// Deletes objects. It is no error if they are gone already.
-pub async fn delete(store: &dyn ObjectStore, keys: Vec<Path>) -> Result<(), TierError> {
-    let mut deleted = store.delete_stream(stream::iter(keys).map(Ok).boxed());
-    while let Some(result) = deleted.next().await {
-        match result.map_err(|error| TierError::of_store(&Path::ROOT, error)) {
-            Ok(_) | Err(TierError::Missing(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }

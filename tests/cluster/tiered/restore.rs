@@ -1,8 +1,9 @@
 //! All data directories are lost, and a new cluster gets its topics from the store.
 
 use super::*;
-use crate::harness::{Consumed, consumed, dump_format, log_like_files};
-use crate::schemas::{ORDER, decoded, numbered, register};
+use crate::harness::{
+    Consumed, RunningCommand, StoreFault, StoreProxy, StoreRequest, consumed, dump_format, log_like_files,
+};
 use std::collections::BTreeSet;
 
 fn read(cluster: &Cluster, more: &[&str]) -> Vec<Consumed> {
@@ -123,8 +124,9 @@ fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
     restore("other", &["--from-cluster", "none"]).refused(&["cluster with the id none"]);
     let good = std::fs::read(&segments[1]).unwrap();
     std::fs::remove_file(&segments[1]).unwrap();
-    let said = restore("incomplete", &["-c", "retention.ms=-1"]);
-    assert!(said.code == 1 && said.text().contains("at the offsets [10] are missing"), "{said:?}");
+    restore("incomplete", &["-c", "retention.ms=-1"]).refused(&["does not exist", "--allow-missing"]);
+    let said = restore("incomplete", &["-c", "retention.ms=-1", "--allow-missing"]).ok();
+    assert!(said.text().contains("at the offsets [10] are missing"), "{said:?}");
 
     std::fs::write(&segments[1], good).unwrap();
     std::fs::write(&description, saved).unwrap();
@@ -138,35 +140,80 @@ fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
 
 #[test]
 #[ignore = "slow"]
-fn the_schemas_reach_the_store_before_their_records_and_return_with_them() {
-    let store = Store::folder();
-    let old = start(&store, 1);
-    create(&old, 1, &[&AT_ONCE[..], &["value.schema.validation=full"]].concat());
-    register(old.cli(&[]), "first", &numbered(1));
-    eventually("the topic is saved", || json(&old, &["cluster", "store"]).get(0).map(drop));
-    register(old.cli(&[]), "t-value", ORDER);
-    old.cli(&["produce", "t", "--encode"]).input(r#"{"id": 1}"#).run().ok();
+fn a_restore_is_checked_first_and_survives_the_loss_of_its_broker() {
+    let mut store = Store::s3();
+    let proxy = StoreProxy::before(&mut store);
+    let old = start(&store, 2);
+    create(&old, 2, &AT_ONCE);
+    old.create_topic("deleted", 1, &AT_ONCE);
+    old.create_topic("plain", 1, &[]);
+    produce(&old, 0..10);
     await_empty_disk(old.endpoint(1), 0);
+    read(&old, &["--group", "g", "--max-records", "6"]);
+    let await_listing = |field: &str, value: Value| {
+        let has_value = |topic: &Value| topic[field] == value;
+        eventually(field, || {
+            json(&old, &["cluster", "store"]).as_array()?.iter().any(has_value).then_some(())
+        });
+    };
+    await_listing("groups", 1.into());
+
+    // A running cluster can take saved offsets back, but only for a group without any.
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().to_string();
+    let earlier = ["cluster", "store", "restore", "t", "--offsets-before", &now];
+    assert!(old.cli(&earlier).run().ok().stderr.contains("keep their offsets"));
+    old.cli(&["group", "delete", "g"]).run().ok();
+    assert!(old.cli(&earlier).run().ok().text().contains("restored the offsets of group g"));
+
+    old.cli(&["topic", "delete", "deleted"]).run().ok();
+    await_listing("is_deleted", true.into());
     drop(old);
 
-    let new = start(&store, 1);
-    let restore = |more: &[&str]| new.cli(&["cluster", "store", "restore", "t"]).args(more).run();
-    let listed = crate::queues::json_of(new.cli(&["cluster", "store"]));
-    let old_topic = listed[0]["topic_id"].as_str().unwrap().to_owned();
-    register(new.cli(&[]), "own", &numbered(2));
-    restore(&[]).refused(&["the id 1 belongs to another schema", "--without-schemas"]);
-    new.cli(&["schema", "delete", "own"]).run().ok();
-    new.cli(&["schema", "delete", "own", "--permanent"]).run().ok();
-    let restored = restore(&[]).ok();
-    assert!(restored.text().contains("added 2 schemas"));
-    assert!(restored.stderr.contains("the schema ids [1] may also"), "{}", restored.stderr);
-    assert_eq!(decoded(new.cli(&[]), "t").text(), "{\"id\":1,\"note\":\"\"}\n");
-    assert_eq!(register(new.cli(&[]), "own", &numbered(2)), 3);
-    new.cli(&["produce", "t"]).input("text").run().refused(&["id of a schema"]);
-    drop(new);
+    let mut new = start(&store, 1);
+    let all = ["cluster", "store", "restore", "--all"];
+    proxy.inject(|request: &StoreRequest| {
+        (request.method == "GET" && request.path.ends_with(".log")).then_some(StoreFault::ARCHIVED)
+    });
+    let planned = new.cli(&all).args(["--dry-run"]).run();
+    assert_eq!(planned.code, 1);
+    for words in ["InvalidObjectState", "--allow-missing", "replication factor 2", "--replication-factor"] {
+        assert!(planned.stderr.contains(words), "{planned:?}");
+    }
+    for words in ["would restore topic t", "the deleted topic deleted", "plain", "queues"] {
+        assert!(planned.text().contains(words), "{planned:?}");
+    }
+    proxy.heal();
 
-    let bare = start(&store, 1);
-    let restored = bare.cli(&["cluster", "store", "restore", &old_topic, "--without-schemas"]).run().ok();
-    assert!(restored.stderr.contains("can name other schemas"), "{}", restored.stderr);
-    assert_eq!(register(bare.cli(&[]), "own", &numbered(2)), 3, "the ids of the records stay unused");
+    // Without a coordinator, the job stays in its last step.
+    let all = [&all[..], &["--replication-factor", "1", "--without-schemas"]].concat();
+    new.coordinator(1).kill();
+    let command = RunningCommand::start(&[&all[..], &["--bootstrap", &new.bootstrap()]].concat());
+    eventually("the topic exists", || (new.cli(&["topic", "describe", "t"]).run().code == 0).then_some(()));
+    drop(command);
+    new.broker(1).kill();
+    new.broker(1).start();
+    new.coordinator(1).start();
+    assert_eq!(json(&new, &all)[0]["state"], "restored");
+    assert_eq!(read(&new, &["--group", "g", "--until-end"]).len(), 4);
+    assert_eq!(json(&new, &all)[0]["state"], "restored_before");
+    assert!(read(&new, &["--group", "g", "--until-end"]).is_empty());
+}
+
+#[test]
+#[ignore = "slow"]
+fn with_surviving_controllers_the_restore_and_health_propose_an_election() {
+    let store = Store::folder();
+    let mut cluster = start(&store, 1);
+    create(&cluster, 1, &AT_ONCE);
+    produce(&cluster, 0..10);
+    await_empty_disk(cluster.endpoint(1), 0);
+    eventually("the topic is saved", || json(&cluster, &["cluster", "store"]).get(0).map(drop));
+    cluster.broker(1).kill();
+    std::fs::remove_dir_all(cluster.broker_dir(1)).unwrap();
+    cluster.broker(1).start();
+    await_problem(&cluster, "return from the object store");
+    let restore = cluster.cli(&["cluster", "store", "restore", "--all"]).run();
+    restore.refused(&["needs no restore", "thalweg topic elect-leaders t --unclean"]);
+    cluster.cli(&["topic", "elect-leaders", "t", "--unclean"]).run().ok();
+    assert_records(&cluster, 0..10);
 }

@@ -78,11 +78,12 @@ Brokers set data aside if the controllers were restored from an older backup or 
     /// List the topics in the brokers' object store, or restore them into this cluster
     #[command(after_help = "Examples:
   thalweg cluster store                               list the topics of all clusters that use the store
+  thalweg cluster store restore --all --dry-run       check what a restore of the old cluster would do
   thalweg cluster store restore orders payments       create these topics here; no record is copied
   thalweg cluster store restore orders --as orders-2  under a new name, if another topic is called orders
   thalweg cluster store claim                         after a restore of the controllers
 
-A restored topic keeps its retention.ms, so records that are older than that expire at once.")]
+A restore continues if you interrupt the command. After a failure, the same command does the rest.")]
     Store {
         #[command(subcommand)]
         command: Option<super::StoreCommand>,

@@ -205,6 +205,29 @@ impl Admin {
         self.client.call(call).await
     }
 
+    /// Restores topics from the object store, and waits for the result without a time limit. Calls
+    /// `on_progress` every few seconds until then. If the broker fails, another one does the rest. Dropping the
+    /// future does not stop the restore.
+    ///
+    /// Check the response's `error`: a restore that was refused or has stopped also returns `Ok`, with the state
+    /// of each topic.
+    pub async fn restore_stored_topics(
+        &self,
+        mut request: proto::RestoreStoredTopicsRequest,
+        mut on_progress: impl FnMut(&proto::RestoreProgress),
+    ) -> Result<proto::RestoreStoredTopicsResponse, ClientError> {
+        loop {
+            let call = |channel| {
+                let request = request.clone();
+                async move { admin(channel).restore_stored_topics(request).await }
+            };
+            let response = self.client.call(call).await?;
+            let Some(progress) = &response.progress else { return Ok(response) };
+            on_progress(progress);
+            request.job_id = response.job_id;
+        }
+    }
+
     /// Says that no other cluster uses this one's folder in the object store. Returns how many had used it.
     pub async fn claim_store(&self) -> Result<u32, ClientError> {
         let call = |channel| async move { admin(channel).claim_store(proto::ClaimStoreRequest {}).await };

@@ -5,10 +5,14 @@
 #![forbid(unsafe_code)]
 
 mod backup;
+mod duty;
 mod hooks;
 mod list;
+mod offsets;
+mod purge;
 mod restore;
 mod settings;
+mod skip;
 mod watch;
 
 pub use hooks::{GroupOffsets, RestoredSchemas, SchemaBackup};
@@ -23,6 +27,8 @@ use thalweg_tier::TierError;
 
 /// How many requests of one call or round run at the same time.
 const AT_ONCE: usize = 16;
+/// The same limit for the small requests to the object store for which an administrator waits.
+const SMALL_REQUESTS_AT_ONCE: usize = 64;
 
 /// The tiering operations of a broker. A broker without an object store refuses them.
 pub struct Tiering {
@@ -31,6 +37,7 @@ pub struct Tiering {
     groups: Arc<dyn GroupOffsets>,
     schemas: Arc<dyn SchemaBackup>,
     is_default: bool,
+    restores: restore::Jobs,
 }
 
 impl Tiering {
@@ -42,7 +49,7 @@ impl Tiering {
         schemas: Arc<dyn SchemaBackup>,
         is_default: bool,
     ) -> Tiering {
-        Tiering { local, logs, groups, schemas, is_default }
+        Tiering { local, logs, groups, schemas, is_default, restores: restore::Jobs::default() }
     }
 
     /// Errors: `UNSUPPORTED` if this broker has no object store.

@@ -1,6 +1,6 @@
 //! Lists the topics in the object store.
 
-use crate::{AT_ONCE, Tiering, api_error, count};
+use crate::{SMALL_REQUESTS_AT_ONCE, Tiering, api_error, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
@@ -56,12 +56,12 @@ async fn list(
     }
     let next_page_token = page.get(PAGE - 1).map(|(owner, id)| format!("{owner}/{id}")).unwrap_or_default();
     let descriptions = stream::iter(page).map(|(owner, id)| describe(objects, owner, id));
-    let topics: Vec<_> = descriptions.buffered(AT_ONCE).try_collect().await?;
+    let topics: Vec<_> = descriptions.buffered(SMALL_REQUESTS_AT_ONCE).try_collect().await?;
     Ok(v1::ListStoredTopicsResponse { topics: topics.into_iter().flatten().collect(), next_page_token })
 }
 
 /// `None` if the topic has no description, because it is new or is being deleted.
-async fn describe(
+pub(crate) async fn describe(
     objects: &dyn ObjectStore,
     cluster_id: String,
     id: TopicId,
@@ -75,10 +75,11 @@ async fn describe(
             bytes: topic.bytes,
             saved_at_ms: saved_at.as_millis(),
             group_count: count(topic.groups.len()).unsigned_abs(),
+            is_deleted: topic.is_deleted,
             ..listed
         })),
         Err(TierError::Missing(_)) => Ok(None),
-        Err(error @ (TierError::Damaged(_) | TierError::NewerFormat(_))) => {
+        Err(error @ (TierError::Damaged(_) | TierError::NewerFormat(_) | TierError::Refused(_))) => {
             Ok(Some(v1::StoredTopic { error: Some(api_error(error).to_proto()), ..listed }))
         }
         Err(error) => Err(error),

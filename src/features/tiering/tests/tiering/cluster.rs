@@ -1,6 +1,7 @@
 //! A cluster in memory, whose object store is a temporary folder.
 
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,13 +112,18 @@ pub async fn pass_rounds(rounds: u32) {
 
 /// The files with the records of all segments below a folder, in order.
 pub fn segments(folder: &Path) -> Vec<PathBuf> {
+    files(folder, "log")
+}
+
+/// The files with this extension below a folder, in order.
+pub fn files(folder: &Path, wanted: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     // Other folders can disappear during the search.
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
-            found.extend(segments(&path));
-        } else if path.extension().is_some_and(|extension| extension == "log") {
+            found.extend(files(&path, wanted));
+        } else if path.extension().is_some_and(|extension| extension == wanted) {
             found.push(path);
         }
     }
@@ -170,6 +176,14 @@ impl GroupOffsets for Coordinator {
         self.respond((v1::FetchOffsetsResponse { offsets }, no_charge()))
     }
 
+    fn restore_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        Box::pin(async move { Ok(self.commit_offsets(caller, request).await?.0) })
+    }
+
     fn commit_offsets<'a>(
         &'a self,
         _: &'a Caller,
@@ -192,22 +206,12 @@ impl SchemaBackup for Coordinator {
         self.respond(())
     }
 
-    fn check_restore<'a>(
-        &'a self,
-        _: &'a Caller,
-        _: &'a BrokerTier,
-        _: &'a str,
-        _: &'a str,
-    ) -> CallFuture<'a, ()> {
-        self.respond(())
-    }
-
     fn restore<'a>(
         &'a self,
         _: &'a Caller,
         _: &'a BrokerTier,
-        _: &'a str,
-        _: &'a str,
+        _: &'a BTreeMap<String, Vec<String>>,
+        _: bool,
     ) -> CallFuture<'a, RestoredSchemas> {
         self.respond(RestoredSchemas { added_schemas: 1, ..Default::default() })
     }

@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod cluster;
+mod offsets;
+mod restores;
 
 use cluster::{Cluster, TIERED, pass_rounds, segments};
 use std::collections::BTreeMap;

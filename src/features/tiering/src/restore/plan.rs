@@ -1,0 +1,189 @@
+//! [`Plan`]: all that a restore will do. Making it changes nothing.
+
+use super::Restore;
+use super::topic::{Stage, TopicPlan};
+use crate::{RestoredSchemas, api_error, offsets};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_core::metadata::MetadataImage;
+use thalweg_core::{Timestamp, TopicName};
+use thalweg_proto::{ApiError, v1};
+use thalweg_tier::histories;
+
+/// The time limit for checking or restoring the schemas.
+const SCHEMAS_TIME: Duration = Duration::from_secs(120);
+
+/// The topics of a restore, and the findings that concern all of them.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub topics: Vec<TopicPlan>,
+    pub schemas: RestoredSchemas,
+    /// The old clusters whose folders have had several users.
+    pub shared_folders: BTreeSet<String>,
+    pub warnings: Vec<String>,
+    /// The things that do not come back, each as a noun phrase.
+    pub not_restored: Vec<String>,
+}
+
+impl Plan {
+    pub fn first_refusal(&self) -> Option<&ApiError> {
+        self.topics.iter().find_map(|topic| topic.refusals.first())
+    }
+
+    /// The ids of the old clusters.
+    pub fn owners(&self) -> BTreeSet<String> {
+        self.topics.iter().map(|topic| topic.source.owner.clone()).collect()
+    }
+}
+
+impl Restore<'_> {
+    /// Plans and checks the restore. Problems of single topics are collected in their `refusals`.
+    pub(super) async fn plan(&self) -> Result<Plan, ApiError> {
+        self.progress.begin("reading the metadata", 0);
+        let image = self.current_image().await?;
+        let mut plan = Plan::default();
+        let chosen = self.select(&image, &mut plan.not_restored).await?;
+        let describe = |candidate| self.describe(&image, candidate);
+        plan.topics = self.progress.each("reading descriptions", chosen, describe).await?;
+        self.find_records(&mut plan.topics).await?;
+        for owner in plan.owners() {
+            self.plan_offsets(&mut plan, &owner).await?;
+            if histories::is_shared(self.tier.objects(), &owner).await.map_err(api_error)? {
+                plan.shared_folders.insert(owner);
+            }
+        }
+        self.check_topics(&mut plan.topics, MetadataImage::clone(&image))?;
+        self.skip_started_groups(&mut plan.topics).await?;
+        if !self.request.without_schemas {
+            self.progress.begin("checking schemas", 0);
+            plan.schemas = self.merge_schemas(&plan, true).await?;
+        }
+        // This step takes longest, so a restore that is refused anyway leaves it out.
+        if self.request.validate_only || plan.first_refusal().is_none() {
+            self.check_objects(&mut plan.topics).await?;
+        }
+        Ok(plan)
+    }
+
+    fn check_topics(&self, topics: &mut [TopicPlan], mut image: MetadataImage) -> Result<(), ApiError> {
+        let access = &self.caller.access;
+        let now = self.tiering.local.engine.clock.latest();
+        for topic in topics {
+            if self.request.skip_denied_groups {
+                let groups = &mut topic.offsets.groups;
+                let saved = groups.len();
+                groups.retain(|group, _| access.may(Operation::Read, Resource::group(group)));
+                topic.skipped_groups = saved - groups.len();
+            }
+            topic.check_permissions(access)?;
+            if topic.stage == Stage::Planned {
+                topic.check_creation(&mut image, &self.request, now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Chooses the offsets of the groups in the topics of one old cluster.
+    async fn plan_offsets(&self, plan: &mut Plan, owner: &str) -> Result<(), ApiError> {
+        self.progress.begin("choosing the offsets of groups", 0);
+        let topics = Vec::from_iter(plan.topics.iter_mut().filter(|topic| topic.source.owner == owner));
+        let sources = Vec::from_iter(topics.iter().map(|topic| offsets::Source {
+            id: topic.source.id,
+            saved: &topic.source.saved,
+            manifests: &topic.manifests,
+        }));
+        let before = self.request.offsets_before_ms.map(Timestamp);
+        let choice = offsets::Choice { is_newest: self.request.newest_offsets, before };
+        let planned = offsets::plan(self.tier, owner, &sources, choice).await.map_err(api_error)?;
+        let mut has_groups = false;
+        for (topic, offsets) in topics.into_iter().zip(planned.topics) {
+            has_groups |= topic.stage != Stage::Finished && !offsets.groups.is_empty();
+            topic.offsets = offsets;
+        }
+        if has_groups && !planned.lagging_topics.is_empty() {
+            plan.warnings.push(format!(
+                "the object store lacks the last records of {}; groups go back to before these were written \
+                 and repeat their work, also if they use transactions",
+                self.visible_names(&planned.lagging_topics)
+            ));
+        }
+        if !planned.unsaved_topics.is_empty() {
+            plan.not_restored.push(format!(
+                "the records of topics whose uploads were off or paused, even if a restored group wrote them: {}",
+                self.visible_names(&planned.unsaved_topics)
+            ));
+        }
+        Ok(())
+    }
+
+    /// In topics that are in use, leaves out the groups that have offsets there.
+    async fn skip_started_groups(&self, topics: &mut [TopicPlan]) -> Result<(), ApiError> {
+        for topic in topics {
+            if topic.stage != Stage::Finished {
+                continue;
+            }
+            let groups = Vec::from_iter(topic.offsets.groups.keys().cloned());
+            let look = |group| self.if_started(group, &topic.name);
+            let found = self.progress.each("reading the offsets of groups", groups, look).await?;
+            let started = BTreeSet::from_iter(found.into_iter().flatten());
+            topic.offsets.groups.retain(|group, _| !started.contains(group));
+            if self.request.offsets_before_ms.is_some() && !started.is_empty() {
+                topic.warnings.push(format!(
+                    "the groups {started:?} keep their offsets; to replace them, first run \
+                     `thalweg group delete-offsets`"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the group if it is known to have an offset in the topic. Its commit checks that again, and
+    /// reports a coordinator that fails.
+    async fn if_started(&self, group: String, topic: &TopicName) -> Result<Option<String>, ApiError> {
+        let request = v1::FetchOffsetsRequest {
+            group_id: group.clone(),
+            topics: vec![v1::TopicPartitions { topic: topic.to_string(), ..Default::default() }],
+            require_stable: Some(false),
+            ..Default::default()
+        };
+        let fetched = self.tiering.groups.fetch_offsets(&self.caller, request).await;
+        Ok(fetched.is_ok_and(|(response, _)| !response.offsets.is_empty()).then_some(group))
+    }
+
+    /// Lists topics of an old cluster, without the names that the caller may not know.
+    fn visible_names(&self, topics: &BTreeSet<TopicName>) -> String {
+        let mut names = Vec::from_iter(topics.iter().map(TopicName::as_str));
+        names.retain(|name| self.caller.access.may(Operation::Describe, Resource::topic(name)));
+        if names.len() < topics.len() {
+            names.push("topics that you may not describe");
+        }
+        names.join(", ")
+    }
+
+    /// Adds the schemas of the old clusters to the registry. A dry run has the same result, and adds nothing.
+    pub(super) async fn merge_schemas(
+        &self,
+        plan: &Plan,
+        is_dry_run: bool,
+    ) -> Result<RestoredSchemas, ApiError> {
+        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for topic in &plan.topics {
+            if topic.is_own() {
+                continue;
+            }
+            let names = sources.entry(topic.source.owner.clone()).or_default();
+            if topic.stage == Stage::Planned {
+                names.push(topic.source.saved.name.to_string());
+            }
+        }
+        if sources.is_empty() {
+            return Ok(RestoredSchemas::default());
+        }
+        let caller = self.caller.clone().with_timeout(SCHEMAS_TIME);
+        self.tiering.schemas.restore(&caller, self.tier, &sources, is_dry_run).await.map_err(|error| {
+            let message = format!("the schemas of the records cannot be restored: {}", error.message);
+            ApiError::new(error.code, message).with_field("without_schemas")
+        })
+    }
+}
