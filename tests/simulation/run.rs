@@ -35,6 +35,8 @@ const REPAIR_LOOK: Duration = Duration::from_secs(5);
 const LAST_CALLS: Duration = Duration::from_secs(1);
 /// Time limit after that for groups to become stable and read everything.
 const SETTLE_LIMIT: Duration = Duration::from_secs(90);
+/// How often a restore from the object store is planned.
+const RESTORE_EVERY: Duration = Duration::from_secs(7);
 
 /// All panics, even if they were caught.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -73,6 +75,8 @@ fn drive(plan: &Plan) -> Outcome {
     let mut anomalies = Vec::new();
     let mut now = Duration::ZERO;
     let mut entered = (Phase::Setup, now);
+    let mut restores = Vec::new();
+    let mut next_restore = RESTORE_EVERY;
     loop {
         determinism::set_now(now);
         if let Err(error) = cluster.step() {
@@ -80,6 +84,11 @@ fn drive(plan: &Plan) -> Outcome {
             break;
         }
         now += crate::cluster::TICK;
+        // A checkpoint does not know the output in a topic that is set aside.
+        if now >= next_restore && plan.profile != Profile::Restores {
+            restores.extend(cluster.plan_restore(now));
+            next_restore += RESTORE_EVERY;
+        }
         if run_state.phase() != entered.0 {
             entered = (run_state.phase(), now);
         }
@@ -120,6 +129,8 @@ fn drive(plan: &Plan) -> Outcome {
     anomalies
         .extend(run_state.check(plan.kinds.contains(&FaultKind::ReadingOn)).iter().map(ToString::to_string));
     if run_state.phase() == Phase::Done {
+        let skipped = restores.iter().find_map(|restore| restore.check(&run_state.transactions.borrow()));
+        anomalies.extend(skipped.as_ref().map(ToString::to_string));
         let mut differences = cluster.differences();
         let until = now + REPAIR_LIMIT;
         while !differences.is_empty() && nemesis.has_damaged_files() && now < until {

@@ -2,6 +2,7 @@
 //!
 //! Features never import each other. One that needs another declares a trait, and this file implements it.
 
+use std::collections::BTreeMap;
 use crate::access::{AccessControl, owned};
 use crate::config::BrokerConfig;
 use std::sync::Arc;
@@ -108,7 +109,7 @@ impl SchemaDecoder for RegistryAdapter {
 
 impl SchemaBackup for RegistryAdapter {
     fn save<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()> {
-        self.0.save(tier)
+        self.0.maintain_copies(tier)
     }
 
     fn reserve_ids<'a>(
@@ -120,25 +121,15 @@ impl SchemaBackup for RegistryAdapter {
         self.0.reserve_ids(caller, tier, owner)
     }
 
-    fn check_restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        owner: &'a str,
-        topic: &'a str,
-    ) -> CallFuture<'a, ()> {
-        self.0.check_restore(caller, tier, owner, topic)
-    }
-
     fn restore<'a>(
         &'a self,
         caller: &'a Caller,
         tier: &'a BrokerTier,
-        owner: &'a str,
-        topic: &'a str,
+        sources: &'a BTreeMap<String, Vec<String>>,
+        is_dry_run: bool,
     ) -> CallFuture<'a, RestoredSchemas> {
         Box::pin(async move {
-            let (added_schemas, warnings) = self.0.restore(caller, tier, owner, topic).await?;
+            let (added_schemas, warnings) = self.0.restore(caller, tier, sources, is_dry_run).await?;
             Ok(RestoredSchemas {
                 added_schemas,
                 skipped_subjects: warnings.skipped_subjects,
@@ -167,6 +158,14 @@ impl GroupOffsets for GroupsAdapter {
         request: v1::FetchOffsetsRequest,
     ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)> {
         self.0.fetch_offsets(caller, request)
+    }
+
+    fn restore_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        self.0.restore_offsets(caller, request)
     }
 
     fn commit_offsets<'a>(

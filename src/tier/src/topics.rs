@@ -1,7 +1,7 @@
 //! [`SavedTopic`]: what another cluster needs, besides the manifests, to restore a topic.
 
 use crate::TierError;
-use crate::encoding::{MAX_BYTES, put_checked, unseal};
+use crate::encoding::{MAX_BYTES, get_checked, put_checked, unseal};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
@@ -26,11 +26,21 @@ pub struct SavedTopic {
     pub settings: Overrides,
     /// The high watermark of each partition, if its leader has answered.
     pub ends: Vec<Option<i64>>,
+    /// The offset after the last uploaded record of each partition, or 0 without such records. A restore that
+    /// finds less knows that objects are lost.
+    #[serde(default)]
+    pub uploaded_ends: Vec<i64>,
     /// The size of the uploaded batches.
     pub bytes: u64,
-    /// The committed offsets of each group.
-    pub groups: BTreeMap<String, Vec<SavedOffset>>,
+    /// The last known offsets of each group. A restore takes earlier ones from a checkpoint if it must.
+    pub groups: SavedGroups,
+    /// Whether the topic is deleted, and only kept so that it can be undeleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_deleted: bool,
 }
+
+/// The committed offsets in one topic, by the id of the group.
+pub type SavedGroups = BTreeMap<String, Vec<SavedOffset>>;
 
 /// The committed offset of a group in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +51,9 @@ pub struct SavedOffset {
     pub offset: i64,
     /// The free text of the commit.
     pub metadata: String,
+    /// The group has read no record of a later leader epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<i32>,
 }
 
 impl SavedTopic {
@@ -80,6 +93,37 @@ impl SavedTopic {
     }
 }
 
+/// Writes the offsets with which the groups of a restored topic begin.
+pub async fn store_initial_offsets(
+    store: &dyn ObjectStore,
+    owner: &str,
+    id: TopicId,
+    groups: &SavedGroups,
+) -> Result<(), TierError> {
+    let body = serde_json::to_vec(groups).expect("all keys of the map are texts");
+    put_checked(store, &initial_offsets_key(owner, id), body).await
+}
+
+/// Reads the result of [`store_initial_offsets`]. It has no groups if the object is lost or archived.
+pub async fn load_initial_offsets(
+    store: &dyn ObjectStore,
+    owner: &str,
+    id: TopicId,
+) -> Result<SavedGroups, TierError> {
+    match get_checked(store, &initial_offsets_key(owner, id), decode_groups).await {
+        Err(TierError::Missing(_) | TierError::Damaged(_) | TierError::Refused(_)) => Ok(SavedGroups::new()),
+        loaded => loaded,
+    }
+}
+
+pub(crate) fn decode_groups(bytes: Bytes) -> Option<SavedGroups> {
+    serde_json::from_slice(&bytes).ok()
+}
+
+fn initial_offsets_key(owner: &str, id: TopicId) -> Path {
+    folder(owner, id).join("initial-offsets")
+}
+
 fn folder(owner: &str, id: TopicId) -> Path {
     Path::from_iter([owner, &id.to_string()])
 }
@@ -117,14 +161,15 @@ pub async fn count_partitions(store: &dyn ObjectStore, owner: &str, id: TopicId)
     Ok(indexes.filter(|index| *index < MAX_PARTITIONS_PER_TOPIC).max().map_or(0, |last| last + 1))
 }
 
-/// Deletes all objects of a topic.
+/// Deletes all objects of a topic that the store lets it delete. Returns the first error.
 pub async fn purge(store: &dyn ObjectStore, owner: &str, id: TopicId) -> Result<(), TierError> {
     // First, so that nobody restores a part of the topic.
-    crate::delete(store, vec![key(owner, id)]).await?;
+    let mut result = crate::delete(store, vec![key(owner, id)]).await;
     let folder = folder(owner, id);
     let mut listed = store.list(Some(&folder)).map_ok(|object| object.location).try_chunks(PURGE_AT_ONCE);
     while let Some(keys) = listed.try_next().await.map_err(|error| TierError::of_list(&folder, error.1))? {
-        crate::delete(store, keys).await?;
+        let deleted = crate::delete(store, keys).await;
+        result = result.and(deleted);
     }
-    Ok(())
+    result
 }

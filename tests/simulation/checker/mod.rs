@@ -15,6 +15,7 @@ mod groups;
 mod history;
 mod lives;
 mod queues;
+mod restores;
 mod schemas;
 mod side;
 #[cfg(test)]
@@ -31,6 +32,7 @@ pub use groups::{CommitId, Group, Hold, HoldId, OffsetRead};
 pub use history::{Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value, Watermark};
 pub use lives::{Life, Lives, Reading, send as new_send};
 pub use queues::{Delivered, Queued, Queues};
+pub use restores::Restore;
 pub use schemas::Schemas;
 pub use side::SideReading;
 pub use transactions::{TransactionId, Transactions, WriteId};

@@ -4,6 +4,7 @@ mod broker;
 mod compare;
 mod controller;
 mod coordinator;
+mod restore;
 mod roster;
 mod store;
 

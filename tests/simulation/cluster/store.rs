@@ -37,6 +37,11 @@ impl SimStore {
         self.health.store(health as u8, Ordering::Relaxed);
     }
 
+    /// The objects, without delays and faults.
+    pub fn objects(&self) -> Arc<dyn ObjectStore> {
+        self.objects.clone()
+    }
+
     /// Runs a request. If it fails, it may take effect anyway, also much later.
     async fn send<T: Send + 'static>(
         self,

@@ -266,7 +266,7 @@ impl FakeCoordinator {
                 Reply::DeleteOffsets(self.delete_offsets(request).map_err(refused)?)
             }
             // Like a coordinator of the previous release.
-            Call::FindOutcomes(_) | Call::ListOffsetTransactions(_) => {
+            Call::FindOutcomes(_) | Call::ListOffsetTransactions(_) | Call::RestoreOffsets(_) => {
                 return Err(Some(ApiError::new(ErrorCode::Unsupported, "the call is not known")));
             }
             Call::Cancel(_) => unreachable!("taken out before"),

@@ -208,6 +208,9 @@ fn parse_call(
             let (group, member) = (group(&request.group_id, "group_id")?, request.member_id.clone());
             about_offsets(for_member(group, member, client.reader, ShardCall::CommitOffsets(request)))
         }
+        WireCall::RestoreOffsets(request) => {
+            (group(&request.group_id, "group_id")?, ShardCall::RestoreOffsets(request))
+        }
         WireCall::FetchOffsets(request) => {
             about_offsets((group(&request.group_id, "group_id")?, ShardCall::FetchOffsets { request, until }))
         }

@@ -93,6 +93,8 @@ pub enum ShardCall {
     CommitOffsets(v1::CommitOffsetsRequest),
     /// Commits offsets of a group as a part of a transaction.
     CommitTransactionOffsets(internal::CommitTransactionOffsets),
+    /// Gives a group its offsets from the object store.
+    RestoreOffsets(internal::RestoreOffsets),
     /// A commit for a member. It is refused if the member belongs to another principal.
     ForMember {
         /// The member's group.
@@ -172,6 +174,7 @@ impl ShardCall {
             ShardCall::Heartbeat { request, .. } => Some(&request.group_id),
             ShardCall::Classic { request, .. } => Some(&request.group_id),
             ShardCall::CommitOffsets(request) => Some(&request.group_id),
+            ShardCall::RestoreOffsets(request) => Some(&request.group_id),
             ShardCall::CommitTransactionOffsets(request) => Some(&request.commit.as_ref()?.group_id),
             ShardCall::DescribeGroup(request) => request.group_ids.first().map(String::as_str),
             _ => None,
@@ -186,6 +189,7 @@ impl ShardCall {
             ShardCall::Classic { request, client } => request.encoded_len() + client.host.len(),
             ShardCall::OfKafka(call) => call.bytes(),
             ShardCall::CommitOffsets(request) => request.encoded_len(),
+            ShardCall::RestoreOffsets(request) => request.encoded_len(),
             ShardCall::CommitTransactionOffsets(request) => request.encoded_len(),
             ShardCall::ForMember { commit, .. } => commit.bytes(),
             ShardCall::EndOffsetTransactions(markers) => {
@@ -214,6 +218,7 @@ impl ShardCall {
                 !matches!(request.step, Some(internal::classic_call::Step::Heartbeat(_)))
             }
             ShardCall::CommitOffsets(_)
+            | ShardCall::RestoreOffsets(_)
             | ShardCall::OfKafka(_)
             | ShardCall::CommitTransactionOffsets(_)
             | ShardCall::ForMember { .. }

@@ -60,7 +60,11 @@ impl Shard {
         out: &mut Output,
     ) -> Result<(), Refusal> {
         if beat.epoch != MemberEpoch::JOIN {
-            return self.known_group(group).map(drop);
+            return match self.known_group(group) {
+                // An unknown group is fatal for Kafka's clients. If it may be lost, they must join again.
+                Err(refusal) if topics.image().last_loss_of_offsets().get() == 0 => Err(refusal),
+                _ => Ok(()),
+            };
         }
         if let Some(classic) = self.classic_members(group).filter(|_| has_kafka_values(topics)) {
             // A join that fails must not disturb the group.

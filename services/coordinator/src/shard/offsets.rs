@@ -84,7 +84,10 @@ impl Shard {
         let mut new = BTreeSet::new();
         for offset in request.offsets {
             let (topic, partition) = (offset.topic.clone(), offset.partition);
-            let outcome = self.commit_one(&group, &by, offset, (rules, transaction), &mut new, topics, now);
+            let outcome =
+                self.check_no_wait(self.group(&group), &topic, &[partition], topics).and_then(|()| {
+                    self.commit_one(&group, &by, offset, (rules, transaction), &mut new, topics, now)
+                });
             let outcome = outcome.map(|(at, change)| {
                 if self.is_latest(&group, &by, at, attempt) {
                     changes.push(change);
@@ -168,7 +171,7 @@ impl Shard {
         clippy::too_many_arguments,
         reason = "a commit has a group, a caller, a transaction, the world and the time"
     )]
-    fn commit_one(
+    pub(super) fn commit_one(
         &self,
         id: &GroupId,
         by: &Committer,
@@ -286,8 +289,13 @@ impl Shard {
         let undecided = |(at, pending): &(&(TopicName, PartitionId), &PendingOffset)| {
             must_be_stable && !pending.is_superseded && is_shown(&at.0, &pending.offset)
         };
+        // Kafka's clients do not say whether they are going to read.
+        let may_read = must_be_stable || rules == Rules::Kafka || !request.member_id.is_empty();
         let mut waits_for = None;
         if request.topics.is_empty() {
+            if may_read {
+                self.check_no_member_waits(id, topics)?;
+            }
             found.extend(&group.offsets);
             waits_for = group.pending.iter().find(undecided);
         }
@@ -297,6 +305,9 @@ impl Shard {
                 unknown_ids.insert(&topic.topic_id[..]);
                 continue;
             };
+            if may_read {
+                self.check_no_wait(group, name.as_str(), &topic.partitions, topics)?;
+            }
             if topic.partitions.is_empty() {
                 found.extend(group.offsets_of(&name));
                 waits_for = waits_for.or_else(|| group.pending.of_topic(&name).find(undecided));

@@ -1,7 +1,7 @@
 //! The metadata about the records of a partition in the object store (ADR 49).
 
 use super::command::{BrokerRef, CreateTopic};
-use crate::{LeaderEpoch, Offset, PartitionId, TopicId};
+use crate::{LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 
 /// Names one manifest: the list of a partition's segments in the store.
@@ -90,6 +90,15 @@ pub enum TierChange {
     },
     /// The objects of a deleted topic are deleted.
     Purged(TopicId),
+    /// The groups of a restored topic have their offsets, and may start.
+    OffsetsRestored(TopicId),
+    /// The groups of topics have got saved offsets in place of lost ones.
+    OffsetsRecovered {
+        /// The topics.
+        topics: Vec<TopicId>,
+        /// The last loss that the broker knew. After a later one, the groups still wait.
+        lost_at: MetadataVersion,
+    },
 }
 
 /// The leader of a partition in one epoch.

@@ -7,6 +7,7 @@
 use crate::Groups;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::Transaction;
+use thalweg_coordination::ids::Ids;
 use thalweg_coordination::{Answer, CallOutcome, Repeat, Subject, unexpected_reply};
 use thalweg_core::ErrorCode;
 use thalweg_core::group::GroupId;
@@ -62,6 +63,22 @@ pub async fn commit(
     }
 }
 
+/// Commits those of the saved offsets for which the group waits.
+pub async fn restore(
+    groups: &Groups,
+    caller: &Caller,
+    request: v1::CommitOffsetsRequest,
+) -> Result<v1::CommitOffsetsResponse, ApiError> {
+    let v1::CommitOffsetsRequest { group_id, offsets, .. } = request;
+    let group = Ids::stored(&groups.context).group(&group_id, "group_id")?;
+    let metadata_version = groups.context.metadata.image().version().get();
+    let call = Call::RestoreOffsets(internal::RestoreOffsets { group_id, offsets, metadata_version });
+    match ask(groups, caller, &group, call).await? {
+        (Reply::CommitOffsets(answer), _) => Ok(answer),
+        _ => Err(unexpected_reply()),
+    }
+}
+
 /// Commits offsets as a part of a transaction that the group's shard has joined. `joined` is the answer to
 /// that, if the transaction may end without a new epoch.
 pub async fn commit_in_transaction(
@@ -102,7 +119,8 @@ pub async fn fetch_offsets(
 /// Removes the name of a topic from an error, unless the caller may see all topics.
 fn without_topic(caller: &Caller, error: ApiError) -> ApiError {
     let is_limited = caller.access.reader().is_some_and(|reader| !reader.is_super_user);
-    if error.code != ErrorCode::UnstableOffsets || !is_limited {
+    // With a field, the error is about saved offsets, and names no topic.
+    if error.code != ErrorCode::UnstableOffsets || error.field.is_some() || !is_limited {
         return error;
     }
     ApiError::new(

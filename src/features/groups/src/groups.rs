@@ -2,7 +2,7 @@
 
 use crate::member_streams::MemberStreams;
 use crate::watches::Watches;
-use crate::{classic, in_transaction, list, member, options, poll, reset, subscribe};
+use crate::{call, classic, in_transaction, list, member, options, poll, reset, subscribe};
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::TransactionHook;
@@ -95,6 +95,15 @@ impl Groups {
         request: v1::CommitOffsetsRequest,
     ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
         Box::pin(member::commit_at_once(self, caller, request))
+    }
+
+    /// Commits those of the saved offsets for which the group waits, also if it has members. Only for brokers.
+    pub fn restore_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        Box::pin(call::restore(self, caller, request))
     }
 
     /// Serves FetchOffsets.

@@ -12,6 +12,7 @@ use thalweg_coordination::{Subject, answer_budget};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::{GroupId, MemberEpoch};
+use thalweg_core::metadata::OffsetsWait;
 use thalweg_proto::internal::v1::JoinTransactionReply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
@@ -252,6 +253,11 @@ pub async fn fetch_offsets(
         Ids::of(&groups.context, caller).member(&request.member_id, "member_id")?;
     }
     request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
+    // A client that chooses its partitions can learn of a restored topic before its coordinator does.
+    let may_read = caller.protocol == Protocol::Kafka || request.require_stable == Some(true);
+    if may_read && is_any_restoring(groups, &request.topics) {
+        return Err(OffsetsWait::Restore.refusal().into());
+    }
     let (mut answer, charge) = call::fetch_offsets(groups, caller, &group, request).await?;
     // Kafka's clients get the offsets of missing topics too. Only those of topics that are deleted must go.
     let exists = |offset: &v1::CommittedOffset| groups.context.known_topic(&offset.topic).is_some();
@@ -263,4 +269,9 @@ pub async fn fetch_offsets(
         answer.offsets.retain(|offset| exists(offset) || set_aside.contains_key(&offset.topic));
     }
     Ok((answer, charge))
+}
+
+fn is_any_restoring(groups: &Groups, topics: &[v1::TopicPartitions]) -> bool {
+    let image = groups.context.metadata.image();
+    topics.iter().any(|named| image.topic(&named.topic).is_some_and(|topic| topic.awaits_offsets))
 }

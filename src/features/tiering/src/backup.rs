@@ -1,164 +1,176 @@
-//! [`Backups`]: saves the settings of topics and the offsets of their groups in the object store.
+//! [`Backups`]: saves the descriptions of topics, and a checkpoint with the offsets of their groups.
 
-use crate::{AT_ONCE, GroupOffsets, Tiering};
-use futures_util::{StreamExt, TryStreamExt, stream};
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-use std::time::Duration;
-use thalweg_cluster_logs::Logs;
-use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::logs::{
-    Deadlines, FoundOffset, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest, PartitionRef,
-};
-use thalweg_core::group::OFFSETS_TOPIC;
+use crate::offsets::{Snapshot, save_checkpoint};
+use crate::{AT_ONCE, Tiering, api_error};
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use thalweg_core::TopicId;
 use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{Offset, PartitionId, TopicId};
 use thalweg_partition::tier::BrokerTier;
-use thalweg_proto::{ApiError, v1};
+use thalweg_proto::ApiError;
 use thalweg_tier::TierError;
-use thalweg_tier::topics::{SavedOffset, SavedTopic};
-use tokio::time::Instant;
+use thalweg_tier::topics::{self, SavedGroups, SavedTopic};
 
-/// The time limit of one call to coordinators or leaders.
-const CALL_TIME: Duration = Duration::from_secs(5);
+/// How many unchanged descriptions each round compares with the object store.
+const VERIFIED_PER_ROUND: usize = 100;
 
-/// The offsets of each group, by the name of the topic.
-type Offsets = HashMap<String, BTreeMap<String, Vec<SavedOffset>>>;
-
-/// The descriptions that the object store has, each with its checksum if this broker has written it.
+/// The descriptions that are known to be in the object store.
 #[derive(Default)]
 pub struct Backups {
-    saved: HashMap<TopicId, Option<u32>>,
+    saved: BTreeMap<TopicId, Version>,
+    /// The next topic whose description is verified.
+    next_verified: TopicId,
+}
+
+/// The inputs from which a description was saved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Version {
+    checksum: u32,
+    has_all_groups: bool,
+    may_replace: bool,
 }
 
 impl Backups {
-    /// Saves the descriptions that have changed. Without `may_replace`, only those that the object store
-    /// lacks.
+    /// Saves what has changed or vanished. Without `may_replace`, only the descriptions that the object store
+    /// lacks. After a failure, it saves the rest and then returns the error.
     pub async fn save(
         &mut self,
         tiering: &Tiering,
         tier: &BrokerTier,
         image: &MetadataImage,
         may_replace: bool,
+    ) -> Result<(), ApiError> {
+        let snapshot = Snapshot::take(tiering, image).await?;
+        let checkpoint = if may_replace { save_checkpoint(tier, &snapshot).await } else { Ok(()) };
+        let descriptions = self.save_descriptions(tier, &snapshot, may_replace).await;
+        checkpoint.and(descriptions).map_err(api_error)?;
+        snapshot.check()
+    }
+
+    async fn save_descriptions(
+        &mut self,
+        tier: &BrokerTier,
+        snapshot: &Snapshot,
+        may_replace: bool,
     ) -> Result<(), TierError> {
-        let topics = Vec::from_iter(image.topics().filter(|topic| topic.uses_tier()).map(Arc::clone));
-        self.saved.retain(|id, _| image.topic_by_id(*id).is_some());
-        if topics.iter().all(|topic| !may_replace && self.saved.contains_key(&topic.id)) {
+        let descriptions = describe_all(snapshot);
+        self.saved.retain(|id, _| descriptions.contains_key(id));
+        self.forget_some();
+        let mut due = Vec::new();
+        for (id, description) in descriptions {
+            let version = Version {
+                checksum: description.checksum(),
+                has_all_groups: snapshot.knows_all(id),
+                may_replace,
+            };
+            if self.saved.get(&id) != Some(&version) {
+                due.push(async move {
+                    save_description(tier, snapshot, id, description, may_replace)
+                        .await
+                        .map(|()| (id, version))
+                });
+            }
+        }
+        let mut result = Ok(());
+        let mut saving = stream::iter(due).buffer_unordered(AT_ONCE);
+        while let Some(saved) = saving.next().await {
+            match saved {
+                Ok((id, version)) => _ = self.saved.insert(id, version),
+                // Each further attempt would wait for its timeout too.
+                Err(error @ TierError::Unavailable(_)) => return Err(error),
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    /// Forgets the next few descriptions, so that they are compared with the object store.
+    fn forget_some(&mut self) {
+        let mut ids = self.saved.range(self.next_verified..).map(|(id, _)| *id);
+        let forgotten = Vec::from_iter(ids.by_ref().take(VERIFIED_PER_ROUND));
+        self.next_verified = ids.next().unwrap_or_default();
+        for id in forgotten {
+            self.saved.remove(&id);
+        }
+    }
+}
+
+/// The description of a topic, without its ends and groups.
+pub(crate) fn describe(topic: &TopicImage) -> SavedTopic {
+    let uploaded = topic.partitions.iter().filter_map(|partition| partition.tier.as_ref());
+    let uploaded_ends = topic.partitions.iter().map(|partition| match &partition.tier {
+        Some(state) if state.has_records() => state.end.get(),
+        _ => 0,
+    });
+    SavedTopic {
+        name: topic.name.clone(),
+        replication_factor: topic.replication_factor(),
+        settings: (*topic.overrides).clone(),
+        ends: vec![None; topic.partitions.len()],
+        uploaded_ends: uploaded_ends.collect(),
+        bytes: uploaded.map(|state| state.bytes).sum(),
+        groups: SavedGroups::new(),
+        is_deleted: false,
+    }
+}
+
+/// The descriptions of all tiered topics, also of the deleted ones that are still kept.
+fn describe_all(snapshot: &Snapshot) -> BTreeMap<TopicId, SavedTopic> {
+    let mut all = BTreeMap::new();
+    for taken in &snapshot.checkpoint.topics {
+        let Some(topic) = snapshot.image.topic_by_id(taken.id) else { continue };
+        let ends = taken.ends.iter().map(|end| end.map(|end| end.offset.get())).collect();
+        all.insert(topic.id, SavedTopic { ends, groups: taken.groups.clone(), ..describe(topic) });
+    }
+    for deleted in snapshot.image.deleted_topics().filter(|deleted| deleted.topic.uses_tier()) {
+        all.insert(deleted.topic.id, SavedTopic { is_deleted: true, ..describe(&deleted.topic) });
+    }
+    all
+}
+
+/// The description of one of this cluster's topics. `None` if it is missing or damaged.
+pub(crate) async fn load_description(
+    tier: &BrokerTier,
+    id: TopicId,
+) -> Result<Option<SavedTopic>, TierError> {
+    match SavedTopic::load(tier.objects(), tier.owner(), id).await {
+        Ok((description, _)) => Ok(Some(description)),
+        Err(error) if error.is_loss() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Writes a description. What the snapshot does not know stays as the stored description has it.
+async fn save_description(
+    tier: &BrokerTier,
+    snapshot: &Snapshot,
+    id: TopicId,
+    mut new: SavedTopic,
+    may_replace: bool,
+) -> Result<(), TierError> {
+    let stored = match load_description(tier, id).await {
+        // Nothing of it is needed, and a write takes it out of an archive.
+        Err(TierError::Refused(_)) if may_replace && !new.is_deleted && snapshot.knows_all(id) => None,
+        loaded => loaded?,
+    };
+    if stored.is_none() && !snapshot.knows_all(id) {
+        // The restore of the topic may not have committed its offsets yet.
+        let mut initial = topics::load_initial_offsets(tier.objects(), tier.owner(), id).await?;
+        initial.retain(|group, _| !snapshot.knows(id, group));
+        new.groups.extend(initial);
+    }
+    if let Some(stored) = stored {
+        for (group, offsets) in &stored.groups {
+            if new.is_deleted || !snapshot.knows(id, group) {
+                new.groups.entry(group.clone()).or_insert_with(|| offsets.clone());
+            }
+        }
+        for (end, stored_end) in new.ends.iter_mut().zip(&stored.ends) {
+            *end = end.or(*stored_end);
+        }
+        if !may_replace || new == stored {
             return Ok(());
         }
-        let offsets = committed_offsets(&*tiering.groups, image).await;
-        let offsets = offsets.inspect_err(
-            |error| tracing::warn!(%error, "the offsets of groups are not saved in the object store"),
-        );
-        let has_offsets = offsets.is_ok();
-        let mut offsets = offsets.unwrap_or_default();
-        let high_watermarks = high_watermarks(&*tiering.logs, &topics).await;
-        let mut changed = Vec::new();
-        for topic in topics {
-            let name = topic.name.as_str();
-            let end_of =
-                |index: PartitionId| high_watermarks.get(&(name.to_owned(), index)).map(|end| end.get());
-            let uploaded = topic.partitions.iter().filter_map(|partition| partition.tier.as_ref());
-            let description = SavedTopic {
-                name: topic.name.clone(),
-                replication_factor: topic.replication_factor(),
-                settings: (*topic.overrides).clone(),
-                ends: topic.partitions().map(|(index, _)| end_of(index)).collect(),
-                bytes: uploaded.map(|state| state.bytes).sum(),
-                groups: offsets.remove(name).unwrap_or_default(),
-            };
-            let needs_saving = match self.saved.get(&topic.id) {
-                Some(checksum) => may_replace && *checksum != Some(description.checksum()),
-                None => true,
-            };
-            if needs_saving {
-                changed.push((topic.id, description));
-            }
-        }
-        let save = |(id, mut description): (TopicId, SavedTopic)| async move {
-            if !may_replace || !has_offsets {
-                match SavedTopic::load(tier.objects(), tier.owner(), id).await {
-                    // Older offsets are better than none.
-                    Ok((before, _)) if may_replace => description.groups = before.groups,
-                    Ok(_) => return Ok((id, None)),
-                    Err(error) if error.is_loss() => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            description.store(tier.objects(), tier.owner(), id).await?;
-            Ok((id, Some(description.checksum())))
-        };
-        let mut saving = stream::iter(changed).map(save).buffer_unordered(AT_ONCE);
-        while let Some((id, checksum)) = saving.try_next().await? {
-            self.saved.insert(id, checksum);
-        }
-        Ok(())
     }
-}
-
-fn caller() -> Caller {
-    Caller::of_broker(Instant::now() + CALL_TIME)
-}
-
-/// The committed offsets of all groups in the topics that use the object store.
-async fn committed_offsets(groups: &dyn GroupOffsets, image: &MetadataImage) -> Result<Offsets, ApiError> {
-    let mut all = Offsets::new();
-    if image.topic(OFFSETS_TOPIC).is_none() {
-        return Ok(all);
-    }
-    let listed = groups.list_groups(&caller(), v1::ListGroupsRequest::default()).await?.0.groups;
-    let fetch = |group: v1::ListedGroup| async move {
-        let request = v1::FetchOffsetsRequest {
-            group_id: group.group_id.clone(),
-            require_stable: Some(false),
-            ..Default::default()
-        };
-        let fetched = groups.fetch_offsets(&caller(), request).await;
-        fetched.map(|(response, _)| (group.group_id, response.offsets))
-    };
-    for topic in image.topics().filter(|topic| topic.uses_tier()) {
-        all.insert(topic.name.to_string(), BTreeMap::new());
-    }
-    let mut fetched = stream::iter(listed).map(fetch).buffer_unordered(AT_ONCE);
-    while let Some((group, offsets)) = fetched.try_next().await? {
-        for v1::CommittedOffset { topic, partition, offset, metadata, .. } in offsets {
-            if offset >= 0
-                && let Some(of_topic) = all.get_mut(&topic)
-            {
-                of_topic.entry(group.clone()).or_default().push(SavedOffset { partition, offset, metadata });
-            }
-        }
-    }
-    Ok(all)
-}
-
-/// The high watermarks of the partitions whose leaders answer.
-async fn high_watermarks(
-    logs: &dyn Logs,
-    topics: &[Arc<TopicImage>],
-) -> HashMap<(String, PartitionId), Offset> {
-    let mut online = Vec::new();
-    for topic in topics {
-        for (index, state) in topic.partitions() {
-            if state.is_online() {
-                online.push(PartitionRef::named(topic.name.as_str(), index));
-            }
-        }
-    }
-    let mut found = HashMap::new();
-    for partitions in online.chunks(MAX_PARTITIONS) {
-        let request = OffsetsRequest {
-            partitions: partitions.to_vec(),
-            query: OffsetQuery::Latest,
-            isolation: Isolation::ReadUncommitted,
-            deadlines: Deadlines::of_listing(partitions.len(), Instant::now() + CALL_TIME),
-        };
-        let results = logs.offsets(request).await.unwrap_or_default();
-        for (partition, result) in partitions.iter().zip(results) {
-            if let Ok(FoundOffset { offset: Some(offset), .. }) = result {
-                found.insert((partition.topic.clone(), partition.index), offset);
-            }
-        }
-    }
-    found
+    new.store(tier.objects(), tier.owner(), id).await
 }

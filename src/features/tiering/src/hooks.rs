@@ -1,5 +1,6 @@
 //! The traits through which other features take part in backups and restores.
 
+use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_partition::tier::BrokerTier;
@@ -22,6 +23,13 @@ pub trait GroupOffsets: Send + Sync {
         request: v1::FetchOffsetsRequest,
     ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)>;
 
+    /// Commits those of the saved offsets for which the group waits, also if it has members.
+    fn restore_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse>;
+
     /// Serves CommitOffsets.
     fn commit_offsets<'a>(
         &'a self,
@@ -32,7 +40,7 @@ pub trait GroupOffsets: Send + Sync {
 
 /// The backup of the schema registry.
 pub trait SchemaBackup: Send + Sync {
-    /// Saves all schemas that were registered before this call in the object store.
+    /// Saves all schemas that were registered before this call in the object store, and checks the copies there.
     fn save<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()>;
 
     /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
@@ -43,23 +51,15 @@ pub trait SchemaBackup: Send + Sync {
         owner: &'a str,
     ) -> CallFuture<'a, ()>;
 
-    /// Fails if [`restore`](Self::restore) would be refused. Changes nothing.
-    fn check_restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        owner: &'a str,
-        topic: &'a str,
-    ) -> CallFuture<'a, ()>;
-
-    /// Adds the schemas that the cluster with the id `owner` has saved to the registry. Leaves out the
-    /// subjects that the caller may not change. If one of them belongs to `topic`, it fails and adds nothing.
+    /// Adds the schemas that clusters have saved to the registry. `sources` has the old names of the restored
+    /// topics for each cluster's id. Leaves out the subjects that the caller may not change. If one of them
+    /// belongs to such a topic, it fails and adds nothing. A dry run has the same result, and changes nothing.
     fn restore<'a>(
         &'a self,
         caller: &'a Caller,
         tier: &'a BrokerTier,
-        owner: &'a str,
-        topic: &'a str,
+        sources: &'a BTreeMap<String, Vec<String>>,
+        is_dry_run: bool,
     ) -> CallFuture<'a, RestoredSchemas>;
 }
 

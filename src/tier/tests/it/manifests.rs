@@ -125,6 +125,8 @@ async fn the_stored_bytes_stay_the_same() {
     manifest.add_epochs(partition.log.epochs().entries().iter().copied());
     partition.extend(&manifest, [5, 10]).await;
     let saved = topics::SavedTopic {
+        is_deleted: false,
+        uploaded_ends: Vec::new(),
         name: "t".parse().unwrap(),
         replication_factor: 3,
         settings: [("retention.ms".to_owned(), "-1".to_owned())].into(),
@@ -132,7 +134,7 @@ async fn the_stored_bytes_stay_the_same() {
         bytes: 7,
         groups: [(
             "g".to_owned(),
-            vec![topics::SavedOffset { partition: 0, offset: 4, metadata: "m".into() }],
+            vec![topics::SavedOffset { partition: 0, offset: 4, metadata: "m".into(), leader_epoch: None }],
         )]
         .into(),
     };

@@ -18,7 +18,7 @@ use std::rc::Rc;
 use tokio::task::{JoinHandle, spawn_local};
 
 /// The group whose members copy records.
-const GROUP: &str = "copiers";
+pub const GROUP: &str = "copiers";
 
 /// Starts the clients of one machine: a producer, and a reader or a member that copies. Returns the tasks
 /// that end when the run must finish. `kafka` has the brokers' addresses for Kafka's protocol, if they serve it.

@@ -1,7 +1,9 @@
 //! Commands about the records of partitions in the object store.
 
 use super::topics::{self, config_refusal};
-use super::{TopicChanges, current_broker, existing_partition, find_changes_of, put_changes};
+use super::{
+    TopicChanges, awaited_offsets, current_broker, existing_partition, find_changes_of, put_changes,
+};
 use crate::ErrorCode;
 use crate::config::ConfigError;
 use crate::metadata::command::{CreateTopic, PlacementSpec, Refusal, Response};
@@ -25,6 +27,10 @@ pub(super) fn change(image: &mut MetadataImage, change: &TierChange) -> Result<R
             Ok(state.starting_at(before.start))
         }),
         TierChange::Restore { topic, partitions } => restore(image, topic, partitions),
+        TierChange::OffsetsRestored(id) => Ok(awaited_offsets::end_restore(image, *id)),
+        TierChange::OffsetsRecovered { topics, lost_at } => {
+            Ok(awaited_offsets::end_recovery(image, topics, *lost_at))
+        }
         TierChange::Purged(id) => {
             Arc::make_mut(&mut image.to_purge).remove(id);
             Ok(Response::Done)
@@ -93,6 +99,7 @@ fn restore(
         return Err(Refusal::field(ErrorCode::InvalidRequest, "partitions", message));
     }
     let created = topics::create(image, topic)?;
+    awaited_offsets::begin_restore(image, topic.id);
     let Some(new) = image.topic_by_id(topic.id) else { return Ok(created) };
     let with_state = |(before, state): (&Arc<PartitionImage>, &TierState)| PartitionImage {
         // New records must have a later epoch than the restored ones.

@@ -72,3 +72,17 @@ fn new_records_of_a_restored_topic_have_a_later_epoch() {
     cluster.run(restore(vec![uploaded(1)])).unwrap();
     assert_eq!(partition(&cluster).leader_epoch, LeaderEpoch(5));
 }
+
+#[test]
+fn a_restored_topic_awaits_its_offsets_also_in_a_snapshot() {
+    let mut cluster = Cluster::with_brokers(&[1]);
+    let topic = topic("t", counts(1, 1), &ENABLED);
+    cluster.run(Command::Tier(TierChange::Restore { topic, partitions: vec![uploaded(1)] })).unwrap();
+    let stored = crate::metadata::codec::encode_image(&cluster.image);
+    assert!(crate::metadata::codec::decode_image(&stored).unwrap().topic("t").unwrap().awaits_offsets);
+
+    let restored = Command::Tier(TierChange::OffsetsRestored(topic_id("t")));
+    assert!(restored.check_level(18).is_err());
+    cluster.run(restored).unwrap();
+    assert!(!cluster.image.topic("t").unwrap().awaits_offsets);
+}

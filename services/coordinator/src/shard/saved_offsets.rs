@@ -1,0 +1,115 @@
+//! Takes saved offsets from a broker, and holds consumers back until then (ADR 55).
+
+use super::call::{CallId, Now, Output, Rules};
+use super::topics::ImageTopics;
+use super::{Shard, wire};
+use std::collections::BTreeSet;
+use thalweg_core::group::classic::ClassicGroup;
+use thalweg_core::group::{Committer, Group, GroupId};
+use thalweg_core::metadata::command::Refusal;
+use thalweg_core::metadata::{OffsetsWait, TopicImage};
+use thalweg_core::{ErrorCode, PartitionId};
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::v1;
+
+impl Shard {
+    /// Commits those of the offsets for which the group waits, also if it has members. The others count as
+    /// done, so a late or repeated call never moves a group back.
+    pub(super) fn restore_offsets(
+        &mut self,
+        call: CallId,
+        request: internal::RestoreOffsets,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) {
+        let group = match self.check_restore(&request, topics) {
+            Ok(group) => group,
+            Err(refusal) => return out.replies.push((call, Err(refusal))),
+        };
+        let mut changes = Vec::new();
+        let mut results = Vec::new();
+        let mut new = BTreeSet::new();
+        for offset in request.offsets {
+            let partition = offset.partition;
+            let mut result = v1::CommitResult { topic: offset.topic.clone(), partition, error: None };
+            let topic = topics.image().topic(&offset.topic);
+            if topic.is_some_and(|topic| self.waits(self.group(&group), topic, partition, topics).is_some()) {
+                let by = Committer::Outside;
+                match self.commit_one(&group, &by, offset, (Rules::Own, None), &mut new, topics, now) {
+                    Ok((_, change)) => changes.push(change),
+                    Err(refusal) => result.error = Some(wire::error(refusal)),
+                }
+            }
+            results.push(result);
+        }
+        self.apply(&group, changes, topics, now, out);
+        self.answer(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
+    }
+
+    fn check_restore(
+        &self,
+        request: &internal::RestoreOffsets,
+        topics: &dyn ImageTopics,
+    ) -> Result<GroupId, Refusal> {
+        let group = wire::group_id(&request.group_id)?;
+        if request.offsets.len() > self.config.max_commit {
+            return Err(wire::invalid("offsets", format!("at most {}", self.config.max_commit)));
+        }
+        // Older metadata may not say yet that the group waits.
+        if topics.image().version().get() < request.metadata_version {
+            let message = "the coordinator's metadata is older than the broker's";
+            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
+        }
+        self.room_for_group(&group)?;
+        Ok(group)
+    }
+
+    /// Refuses a consumer that would read or commit a partition without its saved offset. No partitions stand
+    /// for all.
+    pub(super) fn check_no_wait(
+        &self,
+        group: &Group,
+        name: &str,
+        partitions: &[i32],
+        topics: &dyn ImageTopics,
+    ) -> Result<(), Refusal> {
+        let Some(topic) = topics.image().topic(name) else { return Ok(()) };
+        if !topic.config.remote_storage_enable {
+            return Ok(());
+        }
+        let waits = |partition| self.waits(group, topic, partition, topics);
+        let wait = match partitions {
+            [] => topic.partitions().find_map(|(index, _)| waits(index.get())),
+            named => named.iter().copied().find_map(waits),
+        };
+        wait.map_or(Ok(()), |wait| Err(wait.refusal()))
+    }
+
+    /// Like [`check_no_wait`](Self::check_no_wait), for all topics that the members read.
+    pub(super) fn check_no_member_waits(
+        &self,
+        id: &GroupId,
+        topics: &dyn ImageTopics,
+    ) -> Result<(), Refusal> {
+        let group = self.group(id);
+        let of_classic = self.classic_members(id).and_then(ClassicGroup::subscribed);
+        let subscribed = of_classic.unwrap_or_else(|| group.subscribed(topics));
+        subscribed.iter().try_for_each(|name| self.check_no_wait(group, name.as_str(), &[], topics))
+    }
+
+    /// Whether the group waits for its saved offset in a partition.
+    fn waits(
+        &self,
+        group: &Group,
+        topic: &TopicImage,
+        partition: i32,
+        topics: &dyn ImageTopics,
+    ) -> Option<OffsetsWait> {
+        let wait = topics.image().offsets_wait(topic, self.at)?;
+        let committed = group.offsets.get(&(topic.name.clone(), PartitionId(partition)));
+        let has_offset = committed.is_some_and(|offset| offset.is_of(topic.id));
+        (wait == OffsetsWait::Restore || !has_offset).then_some(wait)
+    }
+}

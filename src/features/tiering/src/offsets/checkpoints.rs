@@ -1,0 +1,46 @@
+//! Writes new checkpoints, and thins out the old ones.
+
+use super::Snapshot;
+use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_partition::tier::{BrokerTier, Work};
+use thalweg_tier::TierError;
+use thalweg_tier::checkpoint::{self, Checkpoint, CheckpointId, Series};
+
+pub(super) const THINNING: Work =
+    Work { name: "old checkpoints", consequence: "old copies of the groups' offsets are not deleted" };
+/// The most checkpoints that one round deletes.
+const DELETED_AT_ONCE: usize = 100;
+
+/// Saves the checkpoint, unless the store's newest one is the same. So one that vanishes is saved again.
+pub(crate) async fn save_checkpoint(tier: &BrokerTier, snapshot: &Snapshot) -> Result<(), TierError> {
+    let Some(offsets_topic) = snapshot.image.topic(OFFSETS_TOPIC) else { return Ok(()) };
+    let series = Series { offsets_topic: offsets_topic.id, recovered_at: snapshot.image.recovered_at() };
+    let new = &snapshot.checkpoint;
+    let lacks_ends = new.uploading().any(|topic| topic.ends.contains(&None));
+    let is_partial = lacks_ends || !new.topics.iter().all(|topic| snapshot.knows_all(topic.id));
+    let ids = checkpoint::list(tier.objects(), tier.owner()).await?;
+    let last = match ids.first() {
+        Some(id) if id.series == series && id.is_partial == is_partial => {
+            Checkpoint::load(tier.objects(), tier.owner(), *id).await
+        }
+        _ => Ok(None),
+    };
+    // A checkpoint that cannot be read any more, for example in an archive, is replaced too.
+    if !matches!(last, Ok(Some(last)) if last.has_content_of(new)) {
+        let number = ids.first().map_or(0, |id| id.number.saturating_add(1));
+        let id = CheckpointId { number, series, attempt: rand::random(), is_partial };
+        new.store(tier.objects(), tier.owner(), id).await?;
+    }
+    if tier.may_delete() {
+        thin_out(tier, &ids, series).await;
+    }
+    Ok(())
+}
+
+async fn thin_out(tier: &BrokerTier, ids: &[CheckpointId], series: Series) {
+    // The oldest go first, because their Object Lock ends first.
+    let oldest = checkpoint::superfluous(ids, series).into_iter().rev().take(DELETED_AT_ONCE);
+    let keys = Vec::from_iter(oldest.map(|id| id.key(tier.owner())));
+    let deleted = thalweg_tier::delete(tier.objects(), keys).await;
+    tier.report(THINNING, "", &deleted);
+}

@@ -1,0 +1,179 @@
+//! Brings back the offsets that `__consumer_offsets` has lost, and reports topics whose groups still wait.
+
+use super::checkpoints::THINNING;
+use super::{Choice, Source, TopicOffsets, commit, plan};
+use crate::backup::{describe, load_description};
+use crate::{AT_ONCE, Tiering, api_error, count};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::group::{OFFSETS_TOPIC, shard_of};
+use thalweg_core::metadata::tier::{TierChange, TierState};
+use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::{ErrorCode, PartitionId};
+use thalweg_partition::tier::{BrokerTier, Work};
+use thalweg_proto::ApiError;
+use thalweg_tier::topics::SavedTopic;
+use thalweg_tier::{Folder, Manifest};
+
+const RECOVERING: Work = Work {
+    name: "lost offsets",
+    consequence: "groups have lost their offsets, and wait for the saved ones (to give these up, set \
+        remote.storage.enable=false on the topic)",
+};
+const RESTORING: Work =
+    Work { name: "unfinished restore", consequence: "the groups of a restored topic wait for their offsets" };
+/// The most topics that are planned together. Their manifests are in memory meanwhile.
+const TOPICS_AT_ONCE: usize = 1_000;
+
+impl Tiering {
+    /// Runs on every broker and never ends. Only the first active broker does the work.
+    pub(crate) async fn recover_offsets(&self, interval: Duration) {
+        let engine = &self.local.engine;
+        loop {
+            tokio::time::sleep(interval).await;
+            let Ok(tier) = self.tier() else { continue };
+            let image = engine.metadata.snapshot();
+            let is_first = image.active_brokers().next().is_some_and(|first| first.id == engine.me);
+            if !is_first || !image.topics().any(|topic| topic.uses_tier()) {
+                for work in [RECOVERING, RESTORING, THINNING] {
+                    tier.retain_failures(work, |_| false);
+                }
+                continue;
+            }
+            tier.report(RESTORING, "", &check_restores(&image));
+            let recovered = recover(self, tier, &image).await;
+            tier.report(RECOVERING, "", &recovered);
+        }
+    }
+}
+
+fn check_restores(image: &MetadataImage) -> Result<(), String> {
+    let Some(topic) = image.topics().find(|topic| topic.awaits_offsets) else { return Ok(()) };
+    let name = &topic.name;
+    Err(format!(
+        "the restore of {name} is not finished; if it has stopped, run `thalweg cluster store restore` again"
+    ))
+}
+
+/// Recovers the offsets of all topics that lack some. A topic that fails holds back no other.
+async fn recover(tiering: &Tiering, tier: &BrokerTier, image: &MetadataImage) -> Result<(), ApiError> {
+    let lost_at = image.last_loss_of_offsets();
+    let is_due = |topic: &&Arc<TopicImage>| topic.lacks_offsets_lost_at(lost_at) && !topic.awaits_offsets;
+    let due = Vec::from_iter(image.topics().filter(is_due).cloned());
+    let mut result = Ok(());
+    for topics in due.chunks(TOPICS_AT_ONCE) {
+        let recovered = recover_topics(tiering, tier, image, topics).await;
+        result = result.and(recovered);
+    }
+    result
+}
+
+async fn recover_topics(
+    tiering: &Tiering,
+    tier: &BrokerTier,
+    image: &MetadataImage,
+    topics: &[Arc<TopicImage>],
+) -> Result<(), ApiError> {
+    let mut result = Ok(());
+    let mut stored = Vec::new();
+    for topic in topics {
+        match StoredTopic::load(tier, topic).await {
+            Ok(loaded) => stored.push(loaded),
+            Err(error) => {
+                result = Err(ApiError::new(error.code, format!("{}: {}", topic.name, error.message)))
+            }
+        }
+    }
+    if stored.is_empty() {
+        return result;
+    }
+    let sources = Vec::from_iter(stored.iter().map(StoredTopic::source));
+    let planned = plan(tier, tier.owner(), &sources, Choice::default()).await.map_err(api_error)?;
+    let mut done = Vec::new();
+    for (StoredTopic { topic, .. }, offsets) in stored.iter().zip(planned.topics) {
+        match commit_lost(tiering, image, topic, offsets).await {
+            Ok(()) => done.push(topic.id),
+            Err(error) => result = Err(error),
+        }
+    }
+    if !done.is_empty() {
+        let change = TierChange::OffsetsRecovered { topics: done, lost_at: image.last_loss_of_offsets() };
+        (tiering.local.tier.propose)(change).await?;
+    }
+    result
+}
+
+/// Commits the offsets of the groups whose shards have lost records.
+async fn commit_lost(
+    tiering: &Tiering,
+    image: &MetadataImage,
+    topic: &TopicImage,
+    mut offsets: TopicOffsets,
+) -> Result<(), ApiError> {
+    let shards = image.topic(OFFSETS_TOPIC).map_or(0, |shards| count(shards.partitions.len()));
+    offsets.groups.retain(|group, _| image.offsets_wait(topic, shard_of(group.as_str(), shards)).is_some());
+    let failed = commit::commit_groups(tiering, topic, &offsets, commit::Mode::Awaited).await;
+    if let Some((group, error)) = failed.iter().find(|(_, error)| !commit::is_final(error)) {
+        return Err(ApiError::new(
+            error.code,
+            format!("{}: the group {group}: {}", topic.name, error.message),
+        ));
+    }
+    for (group, planned) in &offsets.groups {
+        let topic = &topic.name;
+        let repeated = planned.repeated;
+        match failed.get(group) {
+            Some(error) => tracing::error!(%group, %topic, %error, "a group cannot get its saved offsets"),
+            None => tracing::warn!(%group, %topic, repeated, "a group has got saved offsets for lost ones"),
+        }
+    }
+    Ok(())
+}
+
+/// A topic of this cluster, as the object store has it.
+struct StoredTopic {
+    topic: Arc<TopicImage>,
+    saved: SavedTopic,
+    manifests: Vec<Manifest>,
+}
+
+impl StoredTopic {
+    async fn load(tier: &BrokerTier, topic: &Arc<TopicImage>) -> Result<StoredTopic, ApiError> {
+        let saved = load_description(tier, topic.id).await.map_err(api_error)?;
+        let manifests = stream::iter(0..count(topic.partitions.len()))
+            .map(|index| committed_manifest(tier, topic, PartitionId(index)))
+            .buffered(AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok(StoredTopic {
+            topic: Arc::clone(topic),
+            saved: saved.unwrap_or_else(|| describe(topic)),
+            manifests,
+        })
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source { id: self.topic.id, saved: &self.saved, manifests: &self.manifests }
+    }
+}
+
+/// The records of a partition that are certain to remain. Its disks may be lost like those of the offsets.
+async fn committed_manifest(
+    tier: &BrokerTier,
+    topic: &TopicImage,
+    index: PartitionId,
+) -> Result<Manifest, ApiError> {
+    let state = topic.partition(index).and_then(|state| state.tier.as_deref()).unwrap_or(&TierState::EMPTY);
+    if state.is_outdated {
+        let message = format!("no leader of partition {index} has found its uploads yet");
+        return Err(ApiError::new(ErrorCode::OffsetNotAvailable, message));
+    }
+    let folder = Folder::new(tier.owner(), topic.id, index).expect("a cluster's id is short, and not empty");
+    let mut manifest = match state.manifest {
+        Some(id) => Manifest::load(tier.objects(), folder, id).await.map_err(api_error)?,
+        None => Manifest::new(folder, state.start),
+    };
+    manifest.raise_start(state.start);
+    Ok(manifest)
+}

@@ -1,0 +1,214 @@
+//! Saves and restores the offsets of several groups.
+
+use crate::cluster::{Coordinator, TIERED, pass_rounds};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tempfile::TempDir;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::testing::{MemoryBroker, append_values, client, no_hooks};
+use thalweg_cluster_logs::{CallFuture, Logs};
+use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_core::metadata::shards::FIXED_SETTINGS;
+use thalweg_core::{ErrorCode, TopicId};
+use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_tier::StoreLocation;
+use thalweg_tiering::{GroupOffsets, Tiering};
+
+/// The settings of a topic whose records stay on the disk during a test.
+const LAGGING: [(&str, &str); 1] = [("remote.storage.enable", "true")];
+
+/// Groups with an offset in partition 0 of `t`.
+#[derive(Default)]
+struct Groups {
+    offsets: Mutex<BTreeMap<String, i64>>,
+    /// The group whose calls fail.
+    failing: Mutex<&'static str>,
+}
+
+impl Groups {
+    fn check(&self, group: &str) -> Result<(), ApiError> {
+        if *self.failing.lock() == group {
+            return Err(ApiError::new(ErrorCode::Throttled, "too large"));
+        }
+        Ok(())
+    }
+}
+
+impl GroupOffsets for Groups {
+    fn list_groups<'a>(
+        &'a self,
+        _: &'a Caller,
+        _: v1::ListGroupsRequest,
+    ) -> CallFuture<'a, (v1::ListGroupsResponse, Charge)> {
+        let listed = |id: &String| v1::ListedGroup { group_id: id.clone(), ..Default::default() };
+        let groups = self.offsets.lock().keys().map(listed).collect();
+        let response = v1::ListGroupsResponse { groups, ..Default::default() };
+        Box::pin(async { Ok((response, ByteBudget::new(1).charge(0))) })
+    }
+
+    fn fetch_offsets<'a>(
+        &'a self,
+        _: &'a Caller,
+        request: v1::FetchOffsetsRequest,
+    ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)> {
+        Box::pin(async move {
+            self.check(&request.group_id)?;
+            let committed =
+                |offset| v1::CommittedOffset { topic: "t".to_owned(), offset, ..Default::default() };
+            let offsets = Vec::from_iter(self.offsets.lock().get(&request.group_id).copied().map(committed));
+            Ok((v1::FetchOffsetsResponse { offsets }, ByteBudget::new(1).charge(0)))
+        })
+    }
+
+    fn restore_offsets<'a>(
+        &'a self,
+        _: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        Box::pin(async move {
+            self.check(&request.group_id)?;
+            self.offsets.lock().insert(request.group_id, request.offsets[0].offset);
+            Ok(v1::CommitOffsetsResponse::default())
+        })
+    }
+
+    fn commit_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+    ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
+        Box::pin(
+            async move { Ok((self.restore_offsets(caller, request).await?, ByteBudget::new(1).charge(0))) },
+        )
+    }
+}
+
+struct Cluster {
+    id: &'static str,
+    broker: MemoryBroker,
+    logs: Arc<dyn Logs>,
+    groups: Arc<Groups>,
+    tiering: Arc<Tiering>,
+}
+
+impl Cluster {
+    async fn start(id: &'static str, folder: &TempDir) -> Cluster {
+        let objects = StoreLocation::Folder(folder.path().to_owned()).open().unwrap();
+        let broker = MemoryBroker::start_with_store(id, objects).await;
+        broker.create_topic(OFFSETS_TOPIC, 1, &FIXED_SETTINGS);
+        let logs: Arc<dyn Logs> = broker.logs(no_hooks());
+        let groups = Arc::new(Groups::default());
+        let schemas = Arc::new(Coordinator::default());
+        let tiering = Arc::new(Tiering::new(broker.local(), logs.clone(), groups.clone(), schemas, false));
+        tokio::spawn(Arc::clone(&tiering).watch(Duration::from_secs(1)));
+        Cluster { id, broker, logs, groups, tiering }
+    }
+
+    /// A cluster with 100 uploaded records in `t`, and the saved groups `a` and `b` at 10.
+    async fn with_groups(folder: &TempDir) -> Cluster {
+        let cluster = Cluster::start("old", folder).await;
+        cluster.broker.create_topic("t", 1, &TIERED);
+        append_values(&*cluster.logs, "t", 0, &["x"; 100]).await;
+        cluster.commit(10).await;
+        cluster
+    }
+
+    /// Moves both groups, and lets a round pass.
+    async fn commit(&self, offset: i64) {
+        self.groups.offsets.lock().extend(["a", "b"].map(|group| (group.to_owned(), offset)));
+        pass_rounds(2).await;
+    }
+
+    /// Writes output that does not reach the object store.
+    async fn write_lagging_output(&self) {
+        self.broker.create_topic("output", 1, &LAGGING);
+        append_values(&*self.logs, "output", 0, &["x"]).await;
+    }
+
+    fn topic_id(&self) -> TopicId {
+        self.broker.local().engine.metadata.snapshot().topic("t").unwrap().id
+    }
+
+    /// Restores `t`, and returns the offsets of the groups.
+    async fn restore_from(&self, old: &Cluster) -> Vec<i64> {
+        let request = v1::RestoreStoredTopicRequest {
+            cluster_id: old.id.to_owned(),
+            topic_id: old.topic_id().to_string(),
+            ..Default::default()
+        };
+        self.tiering.restore_stored_topic(&client(), request).await.unwrap();
+        self.groups.offsets.lock().values().copied().collect()
+    }
+
+    fn problems(&self) -> String {
+        self.broker.local().engine.problems.list(10).into_iter().map(|problem| problem.message).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_group_keeps_its_offsets_holds_back_no_other_and_is_reported() {
+    let folder = TempDir::new().unwrap();
+    let old = Cluster::with_groups(&folder).await;
+    *old.groups.failing.lock() = "a";
+    for offset in 11..=50 {
+        old.commit(offset).await;
+    }
+    assert!(old.problems().contains("the group a keeps its older offsets: too large"), "{}", old.problems());
+    assert!(std::fs::read_dir(folder.path().join("old/checkpoints")).unwrap().count() < 35);
+    assert_eq!(Cluster::start("new", &folder).await.restore_from(&old).await, [10, 50]);
+
+    *old.groups.failing.lock() = "";
+    pass_rounds(2).await;
+    assert_eq!(old.problems(), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn groups_return_to_their_uploaded_output_also_after_a_second_disaster() {
+    let folder = TempDir::new().unwrap();
+    let old = Cluster::with_groups(&folder).await;
+    old.write_lagging_output().await;
+    old.commit(50).await;
+
+    // The store covers no checkpoint of this cluster.
+    let new = Cluster::start("new", &folder).await;
+    new.write_lagging_output().await;
+    assert_eq!(new.restore_from(&old).await, [10, 10]);
+    new.commit(70).await;
+    assert_eq!(Cluster::start("third", &folder).await.restore_from(&new).await, [10, 10]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unfinished_restore_is_reported_and_loses_no_group() {
+    let folder = TempDir::new().unwrap();
+    let old = Cluster::with_groups(&folder).await;
+    let new = Cluster::start("new", &folder).await;
+    *new.groups.failing.lock() = "a";
+    assert_eq!(new.restore_from(&old).await, [10]);
+    pass_rounds(3).await;
+    assert!(new.problems().contains("the restore of t is not finished"), "{}", new.problems());
+    assert_eq!(Cluster::start("third", &folder).await.restore_from(&new).await, [10, 10]);
+
+    *new.groups.failing.lock() = "";
+    assert_eq!(new.restore_from(&old).await, [10, 10]);
+    new.commit(20).await;
+    assert_eq!(new.problems(), "");
+
+    // A further run serves only the groups without offsets.
+    new.groups.offsets.lock().remove("b");
+    assert_eq!(new.restore_from(&old).await, [20, 10]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_cluster_saves_only_what_has_vanished() {
+    let folder = TempDir::new().unwrap();
+    let old = Cluster::with_groups(&folder).await;
+    let checkpoints = folder.path().join("old/checkpoints");
+    std::fs::remove_dir_all(&checkpoints).unwrap();
+    std::fs::write(folder.path().join(format!("old/{}/topic", old.topic_id())), "damaged").unwrap();
+    pass_rounds(5).await;
+    assert_eq!(std::fs::read_dir(&checkpoints).unwrap().count(), 1);
+    assert_eq!(Cluster::start("new", &folder).await.restore_from(&old).await, [10, 10]);
+}

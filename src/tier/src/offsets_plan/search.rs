@@ -1,0 +1,132 @@
+//! [`Search`]: collects the offsets of one topic's groups from checkpoints. It has no I/O.
+
+use super::coverage::StoredRecords;
+use super::{Choice, PlannedGroup, Source, TopicOffsets};
+use crate::Manifest;
+use crate::topics::{SavedGroups, SavedOffset};
+use std::collections::BTreeMap;
+use thalweg_core::{LeaderEpoch, Timestamp, TopicId};
+
+/// The search for one topic. It gets the checkpoints with the topic, the newest first.
+pub(super) struct Search<'a> {
+    source: Source<'a>,
+    choice: Choice,
+    has_checkpoint: bool,
+    /// The groups to restore, with their last saved offsets.
+    newest: SavedGroups,
+    /// Whether a whole checkpoint was seen. Groups that only earlier ones have were deleted.
+    has_all_newest: bool,
+    /// The offsets from covered checkpoints, and the time of each.
+    covered: BTreeMap<String, (Vec<SavedOffset>, Timestamp)>,
+    /// Whether a whole checkpoint was covered. Groups that it lacks began later.
+    has_all_covered: bool,
+}
+
+impl<'a> Search<'a> {
+    pub fn new(source: Source<'a>, choice: Choice) -> Search<'a> {
+        Search {
+            source,
+            choice,
+            has_checkpoint: false,
+            newest: if choice.before.is_none() { source.saved.groups.clone() } else { SavedGroups::new() },
+            has_all_newest: false,
+            covered: BTreeMap::new(),
+            has_all_covered: false,
+        }
+    }
+
+    pub fn topic_id(&self) -> TopicId {
+        self.source.id
+    }
+
+    pub fn has_checkpoint(&self) -> bool {
+        self.has_checkpoint
+    }
+
+    /// Whether a group has no offsets from a covered checkpoint.
+    pub fn lacks_groups(&self) -> bool {
+        self.covered.len() < self.newest.len()
+    }
+
+    /// Whether earlier checkpoints cannot change the result.
+    pub fn is_done(&self) -> bool {
+        self.has_all_newest && (self.choice.is_newest || self.has_all_covered || !self.lacks_groups())
+    }
+
+    /// Adds the groups of any checkpoint.
+    pub fn add_newest(&mut self, groups: &SavedGroups, is_partial: bool) {
+        self.has_checkpoint = true;
+        if self.has_all_newest {
+            return;
+        }
+        for (group, offsets) in groups {
+            self.newest.entry(group.clone()).or_insert_with(|| offsets.clone());
+        }
+        self.has_all_newest = !is_partial;
+    }
+
+    /// Adds the groups of a checkpoint that the store covers.
+    pub fn add_covered(&mut self, groups: &SavedGroups, is_partial: bool, taken_at: Timestamp) {
+        for (group, offsets) in groups {
+            if self.newest.contains_key(group) {
+                self.covered.entry(group.clone()).or_insert_with(|| (offsets.clone(), taken_at));
+            }
+        }
+        self.has_all_covered = !is_partial;
+    }
+
+    /// The result. A group without a covered checkpoint gets its `initial` offsets, or else the first record.
+    pub fn finish(mut self, initial: &SavedGroups) -> TopicOffsets {
+        // With `Choice::before`, groups that began later start at the first record.
+        for group in self.source.saved.groups.keys() {
+            self.newest.entry(group.clone()).or_default();
+        }
+        let is_unchecked = self.choice.is_newest || (!self.has_checkpoint && initial.is_empty());
+        let mut groups = BTreeMap::new();
+        for (group, newest) in &self.newest {
+            let covered = self.covered.get(group);
+            let safe: &[SavedOffset] = match covered {
+                Some((offsets, _)) => offsets,
+                None if is_unchecked => newest,
+                None => initial.get(group).map(Vec::as_slice).unwrap_or_default(),
+            };
+            let mut planned = plan_group(safe, newest, self.source.manifests);
+            planned.saved_at = covered.map(|(_, taken_at)| *taken_at);
+            groups.insert(group.clone(), planned);
+        }
+        TopicOffsets { is_unchecked: is_unchecked && !groups.is_empty(), groups }
+    }
+}
+
+/// Takes the lower offset of each partition, because the group may have been reset since the safe one.
+fn plan_group(safe: &[SavedOffset], newest: &[SavedOffset], manifests: &[Manifest]) -> PlannedGroup {
+    let safe = by_partition(safe);
+    let newest = by_partition(newest);
+    let mut planned = PlannedGroup::default();
+    for (partition, manifest) in (0..).zip(manifests) {
+        let safe = safe.get(&partition).copied();
+        let newest = newest.get(&partition).copied();
+        let reached = within_records(newest, manifest);
+        let offset = within_records(safe, manifest).min(reached);
+        // The text of a commit belongs to its offset.
+        let commit = newest.into_iter().chain(safe).find(|saved| saved.offset == offset);
+        let metadata = commit.map(|saved| saved.metadata.clone()).unwrap_or_default();
+        planned.offsets.push(SavedOffset { partition, offset, metadata, leader_epoch: None });
+        planned.partitions_ahead += u32::from(newest.is_some_and(|saved| saved.offset > reached));
+        planned.repeated = planned.repeated.saturating_add(reached.abs_diff(offset));
+    }
+    planned
+}
+
+fn by_partition(offsets: &[SavedOffset]) -> BTreeMap<i32, &SavedOffset> {
+    offsets.iter().map(|saved| (saved.partition, saved)).collect()
+}
+
+/// Limits an offset to the restored records that the group can have read. Kafka's clients would jump to the
+/// end from an offset outside the log.
+fn within_records(saved: Option<&SavedOffset>, manifest: &Manifest) -> i64 {
+    let start = manifest.start().get();
+    let Some(saved) = saved else { return start };
+    let end = StoredRecords::of(manifest).end_in(saved.leader_epoch.map(LeaderEpoch));
+    saved.offset.min(end.get()).max(start)
+}

@@ -1,0 +1,217 @@
+//! Groups read partition 0 of `input`, and write to `output`. Only `input` is restored.
+
+use super::*;
+use crate::checkpoint::{CheckpointId, CheckpointTopic, PartitionEnd, Series};
+use crate::encoding::Extent;
+use crate::topics::SavedGroups;
+use crate::{Folder, ManifestId, Segment, SegmentId};
+use object_store::ObjectStoreExt;
+use object_store::memory::InMemory;
+use std::sync::Arc;
+use thalweg_core::{LeaderEpoch, MetadataVersion, Offset, PartitionId};
+use thalweg_log::leader_epoch::EpochStart;
+
+const OWNER: &str = "old";
+const INPUT: TopicId = TopicId([1; 16]);
+const OUTPUT: TopicId = TopicId([2; 16]);
+
+fn name(name: &str) -> TopicName {
+    TopicName::new(name).unwrap()
+}
+
+/// Records up to `end`. The leader epoch changes from 0 to 1 at `second_epoch`.
+fn manifest(topic: TopicId, end: i64, second_epoch: Option<i64>) -> Manifest {
+    let folder = Folder::new(OWNER, topic, PartitionId(0)).unwrap();
+    let mut manifest = Manifest::new(folder.clone(), Offset::ZERO);
+    let starts = (0..).zip([0].into_iter().chain(second_epoch));
+    manifest.add_epochs(
+        starts.map(|(epoch, start)| EpochStart { epoch: LeaderEpoch(epoch), start: Offset(start) }),
+    );
+    let segment = Segment {
+        id: SegmentId { folder, base: Offset::ZERO, leader_epoch: LeaderEpoch(0), attempt: 0 },
+        end: Offset(end),
+        bytes: 1_000,
+        max_timestamp: Timestamp(1),
+        last_written: Timestamp(1),
+        index: Extent { position: 0, len: 0, crc: 0 },
+    };
+    manifest.append(segment).unwrap();
+    manifest
+}
+
+fn groups(offsets: &[(&str, i64)]) -> SavedGroups {
+    let saved = |offset| SavedOffset { partition: 0, offset, metadata: String::new(), leader_epoch: Some(0) };
+    offsets.iter().map(|(group, offset)| (group.to_string(), vec![saved(*offset)])).collect()
+}
+
+fn taken(offsets: &[(&str, i64)], output_end: i64) -> Checkpoint {
+    let end = PartitionEnd { offset: Offset(output_end), leader_epoch: LeaderEpoch(0), is_uploaded: false };
+    let input = CheckpointTopic { id: INPUT, name: name("input"), groups: groups(offsets), ends: Vec::new() };
+    let output =
+        CheckpointTopic { id: OUTPUT, name: name("output"), groups: groups(&[]), ends: vec![Some(end)] };
+    Checkpoint { taken_at: Timestamp(0), topics: vec![input, output], unsaved_topics: BTreeSet::new() }
+}
+
+struct Bucket {
+    store: Arc<InMemory>,
+    input: Vec<Manifest>,
+    saved: SavedTopic,
+    next: u32,
+}
+
+impl Bucket {
+    /// A bucket with 100 records of `input`, and 25 of `output`.
+    async fn new() -> Bucket {
+        let json =
+            r#"{"name":"input","replication_factor":1,"settings":{},"ends":[100],"bytes":1,"groups":{}}"#;
+        let saved = SavedTopic::decode(json.into()).unwrap();
+        let bucket =
+            Bucket { store: Arc::default(), input: vec![manifest(INPUT, 100, None)], saved, next: 0 };
+        bucket.upload(manifest(OUTPUT, 25, None), 1).await;
+        bucket
+    }
+
+    async fn upload(&self, manifest: Manifest, number: u64) {
+        let id = ManifestId { number, leader_epoch: LeaderEpoch(0), attempt: 0 };
+        manifest.store(&*self.store, id).await.unwrap();
+    }
+
+    /// Saves a checkpoint. Its time is its number.
+    async fn save(&mut self, mut checkpoint: Checkpoint, is_partial: bool) -> CheckpointId {
+        let series = Series { offsets_topic: TopicId([3; 16]), recovered_at: MetadataVersion(0) };
+        let id = CheckpointId { number: self.next.into(), series, attempt: 0, is_partial };
+        checkpoint.taken_at = Timestamp(self.next.into());
+        checkpoint.store(&*self.store, OWNER, id).await.unwrap();
+        self.next += 1;
+        id
+    }
+
+    /// Saves the group `g` at 10, 20 and 30, with as much output.
+    async fn with_progress() -> Bucket {
+        let mut bucket = Bucket::new().await;
+        for offset in [10, 20, 30] {
+            bucket.save(taken(&[("g", offset)], offset), false).await;
+        }
+        bucket
+    }
+
+    async fn plan(&self, choice: Choice) -> Plan {
+        let reader = TierReader::new(self.store.clone(), 256 << 20);
+        let source = Source { id: INPUT, saved: &self.saved, manifests: &self.input };
+        plan(&*self.store, &reader, OWNER, &[source], choice).await.unwrap()
+    }
+
+    /// The planned offsets, by group and partition.
+    async fn offsets_by(&self, choice: Choice) -> Vec<i64> {
+        let plan = self.plan(choice).await;
+        plan.topics[0].groups.values().flat_map(|group| &group.offsets).map(|saved| saved.offset).collect()
+    }
+
+    async fn offsets(&self) -> Vec<i64> {
+        self.offsets_by(Choice::default()).await
+    }
+}
+
+#[tokio::test]
+async fn a_group_is_not_ahead_of_the_uploaded_output() {
+    let bucket = Bucket::with_progress().await;
+    assert_eq!(bucket.offsets().await, [20]);
+    let plan = bucket.plan(Choice::default()).await;
+    assert_eq!(plan.lagging_topics, BTreeSet::from([name("output")]));
+    assert_eq!(plan.topics[0].groups["g"].repeated, 10);
+    assert_eq!(plan.topics[0].groups["g"].saved_at, Some(Timestamp(1)));
+    assert!(!plan.topics[0].is_unchecked);
+
+    bucket.upload(manifest(OUTPUT, 30, None), 2).await;
+    assert_eq!(bucket.offsets().await, [30]);
+}
+
+#[tokio::test]
+async fn records_that_replace_lost_ones_are_neither_output_nor_read() {
+    let mut bucket = Bucket::with_progress().await;
+    bucket.upload(manifest(OUTPUT, 90, Some(15)), 2).await;
+    assert_eq!(bucket.offsets().await, [10]);
+    bucket.input = vec![manifest(INPUT, 100, Some(4))];
+    assert_eq!(bucket.offsets().await, [4]);
+}
+
+#[tokio::test]
+async fn new_groups_and_unread_partitions_start_at_the_first_record() {
+    let mut bucket = Bucket::with_progress().await;
+    bucket.save(taken(&[("g", 40), ("new", 40)], 80), false).await;
+    bucket.input.push(manifest(INPUT, 100, None));
+    bucket.input[1].raise_start(Offset(7));
+    assert_eq!(bucket.offsets().await, [20, 7, 0, 7]);
+
+    // The topic was restored before, with this offset.
+    topics::store_initial_offsets(&*bucket.store, OWNER, INPUT, &groups(&[("new", 33)])).await.unwrap();
+    assert_eq!(bucket.offsets().await, [20, 7, 33, 7]);
+}
+
+#[tokio::test]
+async fn a_reset_and_a_deletion_count_at_once_and_earlier_generations_stay() {
+    let mut bucket = Bucket::with_progress().await;
+    bucket.save(taken(&[("g", 5)], 30), false).await;
+    assert_eq!(bucket.offsets().await, [5]);
+    bucket.save(taken(&[], 30), false).await;
+    assert!(bucket.offsets().await.is_empty());
+    assert_eq!(bucket.offsets_by(Choice { before: Some(Timestamp(3)), is_newest: false }).await, [20]);
+    assert_eq!(bucket.offsets_by(Choice { before: Some(Timestamp(3)), is_newest: true }).await, [30]);
+}
+
+#[tokio::test]
+async fn a_group_that_a_partial_checkpoint_lacks_keeps_its_own_covered_offsets() {
+    let mut bucket = Bucket::with_progress().await;
+    bucket.save(taken(&[("other", 70)], 25), true).await;
+    assert_eq!(bucket.offsets().await, [20, 70]);
+}
+
+#[tokio::test]
+async fn paused_and_deleted_topics_hold_nothing_back_but_unknown_ends_do() {
+    let mut bucket = Bucket::with_progress().await;
+    let mut checkpoint = taken(&[("g", 40)], 40);
+    checkpoint.topics[1].ends = vec![None];
+    bucket.save(checkpoint.clone(), false).await;
+    assert_eq!(bucket.offsets().await, [20]);
+
+    checkpoint.unsaved_topics.insert(name("output"));
+    bucket.save(checkpoint, false).await;
+    assert_eq!(bucket.offsets().await, [40]);
+    assert_eq!(bucket.plan(Choice::default()).await.unsaved_topics, BTreeSet::from([name("output")]));
+
+    let mut bucket = Bucket::with_progress().await;
+    let mut checkpoint = taken(&[("g", 40)], 40);
+    checkpoint.topics.pop();
+    checkpoint.topics[0].ends = vec![None];
+    bucket.save(checkpoint, false).await;
+    assert_eq!(bucket.offsets().await, [30]);
+}
+
+#[tokio::test]
+async fn a_damaged_checkpoint_is_passed_over() {
+    let mut bucket = Bucket::with_progress().await;
+    let id = bucket.save(taken(&[("g", 25)], 25), false).await;
+    bucket.store.put(&id.key(OWNER), "damaged".into()).await.unwrap();
+    assert_eq!(bucket.offsets().await, [20]);
+}
+
+#[tokio::test]
+async fn without_checkpoints_the_offsets_of_the_description_are_used_with_a_warning() {
+    let mut bucket = Bucket::new().await;
+    bucket.saved.groups =
+        serde_json::from_str(r#"{"g":[{"partition":0,"offset":120,"metadata":""}]}"#).unwrap();
+    assert_eq!(bucket.offsets().await, [100]);
+    let plan = bucket.plan(Choice::default()).await;
+    assert!(plan.topics[0].is_unchecked);
+    assert_eq!(plan.topics[0].groups["g"].partitions_ahead, 1);
+}
+
+#[test]
+fn stored_checkpoints_stay_readable() {
+    let json = r#"{"taken_at":0,"unsaved_topics":[],"topics":[
+        {"id":[1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1],"name":"input","ends":[],
+         "groups":{"g":[{"partition":0,"offset":7,"metadata":"","leader_epoch":0}]}},
+        {"id":[2,2,2,2,2,2,2,2,2,2,2,2,2,2,2,2],"name":"output","groups":{},
+         "ends":[{"offset":9,"leader_epoch":0,"is_uploaded":false}]}]}"#;
+    assert_eq!(Checkpoint::decode(json.into()), Some(taken(&[("g", 7)], 9)));
+}
