@@ -225,6 +225,7 @@ export class Reader {
       part.reached = result.reachedTimestampMs ?? part.reached;
       this.total -= Number(deletedOffsets);
       if (deletedOffsets > 0n) this.notes.add("The oldest records were deleted before they were read.");
+      if (result.lostOffsets > 0n) this.notes.add(`The object store has lost records of partition ${part.partition}.`);
       this.noteUndecoded(result);
       part.failures = error ? part.failures + 1 : 0;
       if (error && (!error.retriable || part.failures >= MAX_FAILURES)) {
@@ -264,7 +265,9 @@ export class Reader {
   /** Adds one note for all records that the filter could not check. */
   private noteUndecoded({ undecoded, rest }: SearchResult): void {
     if (!undecoded || [...this.notes].some((note) => note.startsWith(UNDECODED))) return;
-    this.notes.add(`${UNDECODED} One is at offset ${undecoded.offset} of partition ${rest?.partition}; ${undecoded.problem}`);
+    this.notes.add(
+      `${UNDECODED} One is at offset ${undecoded.offset} of partition ${rest?.partition}; ${undecoded.problem}`,
+    );
   }
 
   /** Reads these rows again, and some between them, to learn what has become of their transactions. */

@@ -71,7 +71,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.node }} has a problem with the object store"
-          description: Old records may not be readable, or objects are not deleted. `thalweg cluster health` names the cause.
+          description: Data is not saved, read or deleted there, so a restore may be incomplete. `thalweg cluster health` names the cause.
+          runbook: docs/runbooks/object-store.md
+      - alert: ThalwegObjectStoreFailures
+        expr: increase(thalweg_store_failures_total[5m]) > 0 unless ignoring (kind) thalweg_broker_problems{kind="object_store"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Work with the object store fails again and again on broker {{ $labels.node }}"
+          description: Uploads and reads of old records need retries, and are slow.
           runbook: docs/runbooks/object-store.md
       - alert: ThalwegUploadsBehind
         expr: max by (topic) (thalweg_store_upload_lag_seconds) > 900
@@ -79,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A segment of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for its upload"
-          description: Its records are not in the backup, and they stay on the brokers' disks.
+          description: Its records are not in the object store, and they stay on the brokers' disks.
           runbook: docs/runbooks/object-store.md
       - alert: ThalwegWaitingPartitions
         expr: thalweg_broker_problems{kind="waiting_partition"} > 0

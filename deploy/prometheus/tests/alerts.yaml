@@ -125,7 +125,7 @@ tests:
           - exp_labels: {severity: warning, node: "1", kind: object_store}
             exp_annotations:
               summary: "Broker 1 has a problem with the object store"
-              description: Old records may not be readable, or objects are not deleted. `thalweg cluster health` names the cause.
+              description: Data is not saved, read or deleted there, so a restore may be incomplete. `thalweg cluster health` names the cause.
               runbook: docs/runbooks/object-store.md
       - eval_time: 30m
         alertname: ThalwegUploadsBehind
@@ -133,9 +133,27 @@ tests:
           - exp_labels: {severity: warning, topic: events}
             exp_annotations:
               summary: "A segment of events has waited 30m 0s for its upload"
-              description: Its records are not in the backup, and they stay on the brokers' disks.
+              description: Its records are not in the object store, and they stay on the brokers' disks.
               runbook: docs/runbooks/object-store.md
       - {eval_time: 35m, alertname: ThalwegUploadsBehind}
+  - name: the object store fails now and then for one broker, and always for another
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_store_failures_total{node="1"}', values: '0+1x40 40x10'}
+      - {series: 'thalweg_broker_problems{node="1",kind="object_store"}', values: '0x50'}
+      - {series: 'thalweg_store_failures_total{node="2"}', values: '0+6x50'}
+      - {series: 'thalweg_broker_problems{node="2",kind="object_store"}', values: '1x50'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: ThalwegObjectStoreFailures}
+      - eval_time: 35m
+        alertname: ThalwegObjectStoreFailures
+        exp_alerts:
+          - exp_labels: {severity: warning, node: "1"}
+            exp_annotations:
+              summary: "Work with the object store fails again and again on broker 1"
+              description: Uploads and reads of old records need retries, and are slow.
+              runbook: docs/runbooks/object-store.md
+      - {eval_time: 50m, alertname: ThalwegObjectStoreFailures}
   - name: a transaction that nobody ends
     interval: 1m
     input_series:

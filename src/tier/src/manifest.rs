@@ -13,6 +13,7 @@ use bytes::{Buf, BufMut, Bytes};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
 use object_store::path::Path;
+use std::ops::Range;
 use thalweg_core::metadata::tier::{ManifestId, TierState};
 use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::leader_epoch::{EpochStart, LeaderEpochs};
@@ -128,6 +129,22 @@ impl Manifest {
     /// The segment with this offset, and all later ones.
     pub fn segments_from(&self, offset: Offset) -> &[Segment] {
         &self.segments[self.segments.partition_point(|segment| segment.end <= offset)..]
+    }
+
+    /// The parts of `offsets` whose records are lost and were given up, in order.
+    pub fn gaps(&self, offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        self.segments_from(offsets.start)
+            .iter()
+            .take_while(|segment| segment.id.base < offsets.end)
+            .filter(|segment| segment.is_gap())
+            .map(|segment| segment.id.base.max(offsets.start)..segment.end.min(offsets.end))
+            .filter(|gap| !gap.is_empty())
+            .collect()
+    }
+
+    /// Whether the record at this offset was given up, and would not have expired yet.
+    pub(crate) fn is_in_gap(&self, offset: Offset) -> bool {
+        offset >= self.start && self.segments_from(offset).first().is_some_and(Segment::is_gap)
     }
 
     /// The size of all batches.

@@ -3,7 +3,8 @@
 use crate::encoding::{self, Extent, SEAL_BYTES, seal, unseal};
 use crate::{Folder, SegmentId, TierError};
 use bytes::{Buf, BufMut, Bytes};
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt};
+use thalweg_core::batch::HEADER_LEN;
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 
 /// The size of an encoded segment without its id.
@@ -38,6 +39,30 @@ impl Segment {
             size.checked_sub((FIELDS_BYTES + SEAL_BYTES) as u64).ok_or(TierError::Damaged(key.clone()))?;
         let footer = store.get_range(&key, start..size).await.map_err(failed)?;
         unseal(&key, &footer, |mut bytes| Segment::decode_fields(id, &mut bytes))
+    }
+
+    /// Checks that both objects are complete and that the store serves them. Downloads only a few bytes.
+    pub async fn check(&self, store: &dyn ObjectStore) -> Result<(), TierError> {
+        let key = self.id.log_key();
+        // Only a download fails for an archived object, and only its error has the store's message.
+        let first_byte = GetOptions { range: Some(GetRange::Bounded(0..1)), ..GetOptions::default() };
+        let size = match store.get_opts(&key, first_byte).await {
+            Ok(found) => found.meta.size,
+            // An empty object has no first byte.
+            Err(_) if store.head(&key).await.is_ok_and(|found| found.size == 0) => 0,
+            Err(error) => return Err(TierError::of_store(&key, error)),
+        };
+        if size != self.bytes {
+            return Err(TierError::Damaged(key));
+        }
+        Segment::load(store, self.id.clone()).await.map(drop)
+    }
+
+    /// Whether the segment stands for lost records. It then has only the empty batches that cover its offsets.
+    pub fn is_gap(&self) -> bool {
+        let offsets = self.end.get().abs_diff(self.id.base.get());
+        let batches = offsets.div_ceil(i32::MAX.unsigned_abs().into());
+        self.max_timestamp == Timestamp::NONE && self.bytes == batches * HEADER_LEN as u64
     }
 
     /// The end of the bundle.

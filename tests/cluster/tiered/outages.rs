@@ -74,6 +74,8 @@ fn brokers_start_write_and_serve_new_records_while_the_store_is_down() {
     });
     await_empty_disk(cluster.endpoint(1), 0);
     store.signal(Signal::KILL);
+    await_problem(&cluster, "the check of the object store fails");
+    produce(&cluster, 301..302);
     let health = await_problem(&cluster, "new records stay on the disk");
     assert!(![health, cluster.broker(1).log(), cluster.broker(2).log()].concat().contains(Store::SECRET));
 }

@@ -1,6 +1,10 @@
 //! The settings of topics, retention and deletion.
 
 use super::*;
+use crate::harness::Dev;
+use kafka_wire::AlterConfigsRequest;
+use kafka_wire::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use thalweg_tests::kafka_message as message;
 
 const SMALL_SEGMENTS: &str = "segment.bytes=1048576";
 
@@ -137,4 +141,23 @@ async fn a_record_of_the_future_leaves_the_disk_and_a_huge_retention_keeps_it() 
     cluster.api(1).await.produce(request).await.unwrap();
     await_offset(&cluster, OffsetSpec::EarliestLocal, 1);
     assert_records(&cluster, 0..1);
+}
+
+#[tokio::test]
+async fn replacing_all_settings_ends_the_uploads_only_if_the_request_says_so() {
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic("t", 1, &[("remote.storage.enable", "true"), ("segment.ms", "777777")]).await;
+    let mut connection = crate::kafka::connect(&api).await;
+    for (name, value, is_tiered) in
+        [("retention.ms", "999999", true), ("remote.storage.enable", "false", false)]
+    {
+        let configs = vec![message!(AlterableConfig { name: name.into(), value: Some(value.into()) })];
+        let topic =
+            message!(AlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs: configs });
+        connection.call(2, &message!(AlterConfigsRequest { resources: vec![topic] })).await.unwrap();
+        let described = dev.cli(&["topic", "describe", "t"]).run().ok().text();
+        assert_eq!(described.contains(AT_ONCE[0]), is_tiered, "{described}");
+        assert!(!described.contains("segment.ms"), "{described}");
+    }
 }

@@ -63,6 +63,7 @@ mod tests {
             error,
             last_leader_epoch: Some(6),
             skipped: Some(v1::SkippedRecords { topic: "t".into(), next_offset: 290, ..Default::default() }),
+            lost: vec![v1::SkippedRecords { next_offset: 295, ..Default::default() }],
             data,
         };
         v1::FetchStreamResponse { data: Some(data) }

@@ -6,6 +6,7 @@ use crate::proto::consumer_service_client::ConsumerServiceClient;
 use crate::{Client, ClientError, Isolation, Start, proto};
 use bytes::Bytes;
 use std::future::Future;
+use std::ops::Range;
 use thalweg_core::backoff::Backoff;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_proto::ApiError;
@@ -141,6 +142,26 @@ impl Admin {
         before: Offset,
     ) -> Result<Offset, ClientError> {
         self.trim(topic, partition, before, true).await
+    }
+
+    /// Gives up the records of the segment with this offset, whose object is damaged or missing in the object
+    /// store. Returns their offsets. Fails with `INVALID_REQUEST` unless the records are certainly lost.
+    pub async fn skip_lost_segment(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<Range<Offset>, ClientError> {
+        let call = |channel| {
+            let request = proto::SkipLostSegmentRequest {
+                topic: topic.to_owned(),
+                partition: partition.get(),
+                offset: offset.get(),
+            };
+            async move { admin(channel).skip_lost_segment(request).await }
+        };
+        let gap = self.client.call(call).await?;
+        Ok(Offset(gap.first_offset)..Offset(gap.next_offset))
     }
 
     async fn trim(

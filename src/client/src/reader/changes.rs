@@ -1,10 +1,11 @@
 //! [`TopicChange`]: changes of the topics that a reader reads.
 
+use crate::proto;
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{Offset, TopicName, TopicPartition};
+use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
 
 /// The largest number of changes that are kept until the application takes them.
 const MAX_KEPT: usize = 1000;
@@ -75,6 +76,18 @@ impl Changes {
             self.0.pop_front();
         }
         self.0.push_back(change);
+    }
+
+    /// Stores a change for each gap whose records the object store has lost.
+    pub(super) fn note_lost(&mut self, gaps: &[proto::SkippedRecords]) {
+        for gap in gaps {
+            let Ok(topic) = TopicName::new(&gap.topic) else { continue };
+            self.note(TopicChange::RecordsDeleted {
+                at: TopicPartition::new(topic, PartitionId(gap.partition)),
+                first: Offset(gap.first_offset),
+                next: Offset(gap.next_offset),
+            });
+        }
     }
 
     pub(super) fn take(&mut self) -> Vec<TopicChange> {

@@ -130,6 +130,7 @@ fn partition_read(data: v1::PartitionData) -> PartitionRead {
             bytes,
             next_offset: Offset(data.next_offset),
             last_epoch: data.last_leader_epoch.map(LeaderEpoch),
+            lost: data.lost,
             ends: Ends {
                 high_watermark: Offset(data.high_watermark),
                 last_stable_offset: Offset(data.last_stable_offset),

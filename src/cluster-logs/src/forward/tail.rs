@@ -11,6 +11,7 @@ use super::skip_notices::SkipNotices;
 use crate::ClusterLogs;
 use crate::logs::Deadlines;
 use crate::logs::MAX_PARTITIONS;
+use crate::read::lost::join_notices;
 use crate::stream::Stopping;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -315,13 +316,8 @@ impl Tail {
         records.truncate(usize::try_from(self.records_left).unwrap_or(usize::MAX));
         self.records_left -= records.len() as u64;
         let high_watermark = data.high_watermark;
-        let skipped = data.skipped;
-        (!records.is_empty()).then_some(v1::TailResponse {
-            partition,
-            records,
-            high_watermark,
-            skipped,
-            position: None,
-        })
+        let has_news = !records.is_empty() || !data.lost.is_empty();
+        let skipped = join_notices(data.skipped.into_iter().chain(data.lost));
+        has_news.then_some(v1::TailResponse { partition, records, high_watermark, skipped, position: None })
     }
 }

@@ -122,7 +122,8 @@ impl Chunks {
         if is_plain {
             keep_first_epoch(&mut batches, from);
         }
-        let chunk = Chunk::of(batches, from, &self.options, amount, &mut self.scratch)?;
+        let chunk =
+            Chunk::of(self.reader.partition(key), batches, from, &self.options, amount, &mut self.scratch)?;
         if self.scratch.capacity() > MAX_KEPT_SCRATCH {
             self.scratch = Vec::new();
         }
@@ -135,7 +136,8 @@ impl Chunks {
         }
         // Batches may have no records from the offset on. The next ones follow at once.
         let goes_on = chunk.has_more && amount.until.is_none_or(|until| chunk.next_offset < until);
-        Ok(Some(chunk).filter(|chunk| !(is_plain && has_batches && chunk.records == 0 && goes_on)))
+        let is_empty = is_plain && has_batches && chunk.records == 0 && chunk.lost.is_empty();
+        Ok(if is_empty && goes_on { None } else { Some(chunk) })
     }
 }
 

@@ -5,6 +5,7 @@
 
 use super::chunks::{Assigned, Chunks};
 use super::confirm_leader::confirm_leader;
+use super::lost::join_notices;
 use super::reader::Wanted;
 use super::{Chunk, Format, ReadOptions, SETTLE_TIMEOUT, read_bound};
 use crate::local::LocalBroker;
@@ -200,7 +201,7 @@ impl Tail {
                     }
                     let answer = self.answer(assigned, chunk);
                     // The position can move without records, because of transaction markers.
-                    if answer.records.is_empty() {
+                    if answer.records.is_empty() && answer.skipped.is_none() {
                         tokio::task::yield_now().await;
                         continue;
                     }
@@ -232,6 +233,7 @@ impl Tail {
         };
         self.left = self.left.saturating_sub(records.len() as u64);
         let high_watermark = chunk.ends.high_watermark.get();
-        v1::TailResponse { partition: index, records, high_watermark, ..Default::default() }
+        let skipped = join_notices(chunk.lost);
+        v1::TailResponse { partition: index, records, high_watermark, skipped, ..Default::default() }
     }
 }

@@ -95,6 +95,7 @@ impl MemoryLog {
             bytes: bytes.into(),
             next_offset: end.max(from),
             last_epoch: Some(LEADER_EPOCH),
+            lost: Vec::new(),
             ends,
         })
     }

@@ -153,7 +153,8 @@ impl Reading {
 
     /// The records of a message that the caller gets.
     async fn matching(&mut self, mut message: v1::TailResponse) -> Result<Matches, HttpError> {
-        let mut next_offset = message.records.last().map_or(0, |last| last.offset + 1);
+        let after_gap = message.skipped.as_ref().map_or(0, |gap| gap.next_offset);
+        let mut next_offset = message.records.last().map_or(after_gap, |last| last.offset + 1);
         let decoded = match self.decoder.clone() {
             Some(upstream) => schemas::decode(upstream, &message.records).await?,
             None => Vec::new(),

@@ -301,7 +301,9 @@ async fn alter_topic(
     let (set, mut unset) = changes(&resource.changes, &present)?;
     let set = to_set(call, set.iter().map(|(key, value)| (&**key, Some(&**value))))?;
     if resets_others {
-        unset = present.into_keys().filter(|key| !set.contains_key(key)).collect();
+        // The brokers may have set this by default, so a tool does not know that it must repeat it.
+        let is_kept = |key: &str| key == "remote.storage.enable" && present[key] == "true";
+        unset = present.keys().filter(|key| !set.contains_key(*key) && !is_kept(key)).cloned().collect();
     }
     if set.is_empty() && unset.is_empty() {
         return Ok(());

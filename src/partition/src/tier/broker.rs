@@ -1,33 +1,43 @@
 //! [`BrokerTier`]: the tiering state of one broker.
 
+use super::failures::{Failures, Work};
+use crate::read::attempts::Attempts;
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 use thalweg_core::ClusterId;
 use thalweg_tier::{ObjectStore, TierReader};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-/// How many partitions upload at the same time. Each holds up to 16 MiB.
+/// How many partitions upload at the same time by default. Each holds up to 64 MiB.
 const UPLOADS: usize = 4;
 /// How many partitions list, delete or load objects at the same time. Readers do not count.
 const OTHER_WORK: usize = 16;
 /// The long interval, in intervals.
 const LONG: u32 = 6;
+/// The time between two scans of a partition's objects, in long intervals.
+const SCAN: u32 = 10;
+/// How many idle partitions a broker scans in an interval, on average. Stores charge for each listing.
+const IDLE_SCANS: u32 = 2;
 
 /// The object store, with the cache, limits and counters that all partitions of a broker share.
 pub struct BrokerTier {
     objects: Arc<dyn ObjectStore>,
     owner: ClusterId,
     reads: TierReader,
+    read_attempts: Attempts,
     interval: Duration,
     uploads: Semaphore,
     other_work: Semaphore,
     /// Until when objects may be deleted.
     deletes_until: Mutex<Option<Instant>>,
     counts: TierCounts,
+    failures: Mutex<Failures>,
+    /// The number of tiered partitions that this broker leads.
+    led_partitions: AtomicU32,
 }
 
 /// The tiering counters of a broker.
@@ -56,6 +66,7 @@ impl BrokerTier {
     ) -> Arc<BrokerTier> {
         Arc::new(BrokerTier {
             reads: TierReader::new(Arc::clone(&objects), memory_bytes),
+            read_attempts: Attempts::default(),
             objects,
             owner,
             interval,
@@ -63,7 +74,15 @@ impl BrokerTier {
             other_work: Semaphore::new(OTHER_WORK),
             deletes_until: Mutex::default(),
             counts: TierCounts::default(),
+            failures: Mutex::new(Failures::new(interval)),
+            led_partitions: AtomicU32::new(0),
         })
+    }
+
+    /// Sets how many partitions upload at the same time. Call it before the first upload.
+    pub fn limit_uploads(&self, partitions: usize) {
+        self.uploads.forget_permits(self.uploads.available_permits());
+        self.uploads.add_permits(partitions);
     }
 
     /// The objects.
@@ -81,9 +100,47 @@ impl BrokerTier {
         &self.reads
     }
 
+    /// The downloads that readers wait for.
+    pub(crate) fn read_attempts(&self) -> &Attempts {
+        &self.read_attempts
+    }
+
     /// The counters.
     pub fn counts(&self) -> &TierCounts {
         &self.counts
+    }
+
+    /// Notes the result of an attempt. `subject` names a partition, a topic or a group, or is empty.
+    ///
+    /// If the subject fails again after an interval or more, the failure becomes a problem of the broker, and
+    /// so reaches `cluster health`, the log and an alert. The problem stays until the subject succeeds.
+    pub fn report<T>(&self, work: Work, subject: &str, result: &Result<T, impl fmt::Display>) {
+        match result {
+            Ok(_) => self.forget_failure(work, subject),
+            Err(error) => {
+                self.counts.failed();
+                self.note_failure(work, subject, error.to_string());
+            }
+        }
+    }
+
+    /// Forgets the failures of the subjects that are not tried any more.
+    pub fn retain_failures(&self, work: Work, stays: impl Fn(&str) -> bool) {
+        self.failures.lock().retain(work, stays);
+    }
+
+    /// One message for each kind of work that keeps failing.
+    pub fn lasting_failures(&self) -> Vec<(Work, String)> {
+        self.failures.lock().lasting()
+    }
+
+    pub(super) fn note_failure(&self, work: Work, subject: &str, error: String) {
+        tracing::debug!(work = work.name, subject, error, "work with the object store has failed");
+        self.failures.lock().add(work, subject, error, Instant::now());
+    }
+
+    pub(super) fn forget_failure(&self, work: Work, subject: &str) {
+        self.failures.lock().remove(work, subject);
     }
 
     /// The time between two steps of a partition.
@@ -95,6 +152,21 @@ impl BrokerTier {
     /// will be deleted.
     pub fn long_interval(&self) -> Duration {
         self.interval * LONG
+    }
+
+    /// The longest time from a commit to the next scan of the partition's objects.
+    pub(super) fn scan_interval(&self) -> Duration {
+        self.long_interval() * SCAN
+    }
+
+    /// The time between two scans of a partition that commits nothing.
+    pub(super) fn idle_scan_interval(&self) -> Duration {
+        let intervals = self.led_partitions.load(Ordering::Relaxed) / IDLE_SCANS;
+        self.scan_interval().max(self.interval * intervals)
+    }
+
+    pub(super) fn set_led_partitions(&self, count: u32) {
+        self.led_partitions.store(count, Ordering::Relaxed);
     }
 
     /// Says whether a check that began `at` has found this history of the cluster to be the only user of its folder.

@@ -2,21 +2,19 @@
 //! deletes what it is about to commit.
 
 use super::BrokerTier;
+use super::repair::LostSegment;
+use super::sweep::Sweeps;
 use super::task::{StepError, TierContext, raise_start};
+use super::work::{OF_LEADER, REPAIRING};
 use crate::replicas::Partition;
 use crate::topic_settings::TierMode;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{LeaderEpoch, Offset, Retriable};
 use thalweg_runtime::blocking;
-use thalweg_tier::{Key, Listing, Manifest, Retention, TierError};
-use tokio::time::Instant;
-
-/// The time from a commit to the next sweep, in long intervals.
-const SWEEP_AFTER_COMMIT: u32 = 10;
-/// The longest time between two sweeps, in long intervals.
-const SWEEP_AT_LEAST: u32 = 24 * 60;
+use thalweg_tier::{Manifest, Retention, TierError};
 
 /// The leader of a partition in one epoch.
 pub(super) struct Leader<'a> {
@@ -26,11 +24,11 @@ pub(super) struct Leader<'a> {
     pub epoch: LeaderEpoch,
     /// The highest number of a manifest that was seen in the folder.
     pub last_number: u64,
-    next_sweep: Instant,
-    /// How many segments could not be repaired, and when to try them again.
-    pub unrepaired: (usize, Instant),
-    /// Objects that nothing needs, and from when on they may be deleted.
-    pub unused: Option<(Instant, Vec<Key>)>,
+    /// The partition's name in reports.
+    pub subject: String,
+    pub sweeps: Sweeps,
+    /// The segments that could not be repaired, by their first offset.
+    pub lost: BTreeMap<Offset, LostSegment>,
 }
 
 impl<'a> Leader<'a> {
@@ -40,22 +38,25 @@ impl<'a> Leader<'a> {
         partition: &'a Arc<Partition>,
         epoch: LeaderEpoch,
     ) -> Self {
-        let next_sweep = Instant::now() + tier.long_interval() * SWEEP_AFTER_COMMIT;
         Leader {
             context,
             tier,
             partition,
             epoch,
             last_number: 0,
-            next_sweep,
-            unrepaired: (0, Instant::now()),
-            unused: None,
+            subject: partition.topic_partition().to_string(),
+            sweeps: Sweeps::new(tier),
+            lost: BTreeMap::new(),
         }
     }
 
-    /// The subject of the problem about a partition's lost records in the store.
-    pub fn damage_subject(partition: &Partition) -> String {
-        format!("{} in the object store", partition.topic_partition())
+    /// Ends this leader's reports. The next leader makes its own.
+    pub fn resign(mut self) {
+        self.lost.clear();
+        self.report_losses();
+        for work in OF_LEADER {
+            self.tier.forget_failure(work, &self.subject);
+        }
     }
 
     /// The committed state.
@@ -63,9 +64,9 @@ impl<'a> Leader<'a> {
         self.partition.tier_state().unwrap_or(TierState::EMPTY)
     }
 
-    /// Does what is due. Returns whether more can be uploaded at once.
+    /// Does what is due. Returns whether more can be uploaded at once, or the error that prevents uploads.
+    /// Repairs and sweeps report their own failures.
     pub async fn step(&mut self) -> Result<bool, StepError> {
-        let mode = self.partition.role().settings.tier_mode;
         if !self.partition.uses_tier() && self.state().manifest.is_none() {
             return Ok(false);
         }
@@ -73,7 +74,21 @@ impl<'a> Leader<'a> {
             thalweg_tier::topics::purge(self.tier.objects(), self.tier.owner(), self.partition.topic_id())
                 .await?;
         }
+        self.prepare().await?;
+        let repaired = self.repair().await;
+        self.tier.report(REPAIRING, &self.subject, &repaired);
+        self.sweep().await;
+        if self.partition.role().settings.tier_mode != TierMode::Uploading || self.state().is_outdated {
+            return Ok(false);
+        }
+        let manifest = self.partition.manifest().await?;
+        self.upload(&manifest).await
+    }
+
+    /// Returns a committed manifest that has no expired records, and reaches to the records on the disk.
+    pub async fn prepare(&mut self) -> Result<Arc<Manifest>, StepError> {
         let mut manifest = self.current_manifest().await?;
+        let mode = self.partition.role().settings.tier_mode;
         if mode == TierMode::Deleting && self.state().has_records() {
             let start = self.partition.log().log_start_offset().max(self.state().start);
             manifest = self.commit(Manifest::new(manifest.folder().clone(), start), None).await?;
@@ -84,14 +99,7 @@ impl<'a> Leader<'a> {
         if manifest.start() < self.state().start {
             manifest = self.commit(Manifest::clone(&manifest), None).await?;
         }
-        manifest = self.close_gap(manifest).await?;
-        manifest = self.repair(manifest).await?;
-        self.sweep(&manifest).await?;
-        if mode != TierMode::Uploading {
-            return Ok(false);
-        }
-        let manifest = self.partition.manifest().await?;
-        self.upload(&manifest).await
+        self.close_gap(manifest).await
     }
 
     /// Commits a new start if the oldest records exceed `retention.ms` or `retention.bytes`.
@@ -146,39 +154,7 @@ impl<'a> Leader<'a> {
             tokio::time::sleep(self.tier.interval()).await;
         }
         self.partition.tier().keep(Arc::clone(&manifest));
-        self.next_sweep =
-            self.next_sweep.min(Instant::now() + self.tier.long_interval() * SWEEP_AFTER_COMMIT);
+        self.sweeps.after_commit(self.tier);
         Ok(manifest)
-    }
-
-    /// Lists the folder if that is due: notes lost objects, and deletes unused ones when their readers have had time.
-    async fn sweep(&mut self, manifest: &Manifest) -> Result<(), StepError> {
-        let (tier, now) = (self.tier, Instant::now());
-        if let Some((_, keys)) = self.unused.as_ref().filter(|(from, _)| *from <= now && tier.may_delete()) {
-            let _turn = tier.turn().await;
-            if tier.may_delete() {
-                thalweg_tier::delete(tier.objects(), keys.clone()).await?;
-                self.unused = None;
-            }
-        }
-        if now < self.next_sweep || manifest.id().is_none() {
-            return Ok(());
-        }
-        let listing = {
-            let _turn = tier.turn().await;
-            Listing::of(tier.objects(), manifest.folder().clone()).await?
-        };
-        listing.incomplete(manifest).for_each(|id| self.partition.tier().note_damage(id.clone()));
-        self.next_sweep = now + tier.long_interval() * SWEEP_AT_LEAST;
-        if !listing.has(manifest) {
-            let mut again = manifest.clone();
-            again.forget_pages();
-            return self.commit(again, None).await.map(drop);
-        }
-        // After a loss of metadata, a replica may need later segments until they are uploaded again.
-        let kept_from = if self.partition.uses_tier() { manifest.end() } else { Offset(i64::MAX) };
-        let keys = listing.unused(manifest, self.epoch, kept_from);
-        self.unused = (!keys.is_empty()).then(|| (Instant::now() + tier.long_interval(), keys));
-        Ok(())
     }
 }

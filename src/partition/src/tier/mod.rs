@@ -9,17 +9,29 @@
 //! both together.
 
 mod broker;
+mod condition;
+mod checks;
+mod failures;
 mod leader;
+mod outcome;
+mod repair;
 mod replica;
 mod search;
+mod skip;
 mod start;
+mod sweep;
 mod task;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod work;
 
 pub use broker::{BrokerTier, TierCounts};
+pub use condition::skip_uploaded_markers;
+pub use failures::Work;
+pub use outcome::uploaded_outcome;
 pub use replica::UploadLag;
 pub(crate) use replica::{ReplicaTier, continues_tier};
+pub use skip::skip_lost_segment;
 pub(crate) use start::start_at_tier;
 pub use task::{BeforeUpload, Propose, TierContext, raise_start, run};

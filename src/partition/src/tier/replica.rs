@@ -1,15 +1,18 @@
 //! A replica's view of the records of its partition in the object store.
 
 use super::BrokerTier;
+use super::skip::SkipRequest;
 use crate::replicas::Partition;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use thalweg_core::metadata::tier::{ManifestId, TierState};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::Log;
 use thalweg_tier::{Folder, Manifest, SegmentId, TierError};
+use tokio::sync::mpsc;
 
 /// The most damaged segments that a partition remembers. It finds the others again later.
 const MAX_DAMAGED: usize = 1_000;
@@ -29,6 +32,10 @@ struct Known {
     loading: Option<(ManifestId, Loading)>,
     /// Segments whose objects are damaged or missing.
     damaged: Vec<SegmentId>,
+    /// The offset of a read that has failed, and has not been repeated with success.
+    failed_read: Option<Offset>,
+    /// Sends requests to the replica's task.
+    task: Option<mpsc::Sender<SkipRequest>>,
 }
 
 type Loading = Shared<BoxFuture<'static, Result<Arc<Manifest>, TierError>>>;
@@ -71,6 +78,29 @@ impl ReplicaTier {
         }
     }
 
+    pub(super) fn set_task(&self, task: mpsc::Sender<SkipRequest>) {
+        self.known.lock().get_or_insert_default().task = Some(task);
+    }
+
+    /// `None` until the replica's task has started.
+    pub(super) fn task(&self) -> Option<mpsc::Sender<SkipRequest>> {
+        self.known.lock().as_ref()?.task.clone()
+    }
+
+    /// Lets the replica's task repeat a read until it succeeds, and report its failures.
+    pub fn note_failed_read(&self, offset: Offset) {
+        self.known.lock().get_or_insert_default().failed_read.get_or_insert(offset);
+    }
+
+    pub(super) fn failed_read(&self) -> Option<Offset> {
+        self.known.lock().as_ref()?.failed_read
+    }
+
+    pub(super) fn forget_failed_read(&self) {
+        self.known.lock().get_or_insert_default().failed_read = None;
+    }
+
+    /// Lets the leader repair a segment whose objects are damaged or missing.
     pub fn note_damage(&self, id: SegmentId) {
         let mut known = self.known.lock();
         let damaged = &mut known.get_or_insert_default().damaged;
@@ -116,6 +146,14 @@ impl Partition {
     pub fn uses_tier(&self) -> bool {
         let role = self.role();
         role.settings.tier_mode.is_enabled() || role.tier.as_ref().is_some_and(|tier| tier.may_have_records())
+    }
+
+    /// The gaps that lost segments have left among these offsets, for a reader that has just passed them.
+    pub fn lost_offsets(&self, passed: Range<Offset>) -> Vec<Range<Offset>> {
+        if passed.start >= self.log().log_start_offset() {
+            return Vec::new();
+        }
+        self.tier().loaded().map_or_else(Vec::new, |manifest| manifest.gaps(passed))
     }
 
     /// How far the uploads are behind. `None` without `remote.storage.enable`.

@@ -22,7 +22,7 @@ impl Leader<'_> {
         };
         let listing = Listing::of(self.tier.objects(), self.partition.folder(self.tier)).await?;
         self.last_number = listing.manifests().next().map_or(0, |newest| newest.number);
-        self.unused = None;
+        self.sweeps.cancel_deletions();
         let found = match (self.search(&listing, state, local_start).await?, committed) {
             (Some(found), _) => found,
             (None, _) if !state.has_records() || local_start <= state.start => {

@@ -1,5 +1,6 @@
 //! Begins a log at the end of the records in the object store.
 
+use super::work::STARTING;
 use crate::replicas::{Partition, ReplicaManager};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -22,7 +23,11 @@ pub(crate) async fn start_at_tier(
     let state = state
         .ok_or_else(|| TierError::Unavailable("this broker does not know the last upload yet".to_owned()))?;
     let (manifest, producers) = match state.has_records() {
-        true => load(&partition, state.end).await?,
+        true => {
+            let loaded = load(&partition, state.end).await;
+            partition.tier().broker()?.report(STARTING, &partition.topic_partition().to_string(), &loaded);
+            loaded?
+        }
         false => (None, Bytes::new()),
     };
     let producers = delivery.filter(|_| producers.is_empty()).map_or(producers, |only| only.encode().into());

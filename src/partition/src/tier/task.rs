@@ -1,9 +1,11 @@
 //! Runs one task for each replica that uses the object store.
 
+use super::checks::{report_overdue, retry_failed_read};
+use super::failures::ReportedFailures;
 use super::leader::Leader;
+use super::work::{OF_REPLICA, RELEASING, STARTING, UPLOADING};
 use super::{BrokerTier, continues_tier};
 use crate::engine::Engine;
-use crate::problems::ProblemKind;
 use crate::replicas::{Lookup, Partition};
 use futures_util::future::BoxFuture;
 use std::collections::HashSet;
@@ -15,11 +17,9 @@ use thalweg_core::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset};
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
 use thalweg_tier::TierError;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
-
-/// After this many failed steps in a row, a partition reports a problem.
-const FAILURES_TO_REPORT: u32 = 3;
+use tokio::time::Instant;
 
 /// Proposes a change to the controllers, and waits until this broker's partitions have it.
 pub type Propose = Box<dyn Fn(TierChange) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
@@ -84,11 +84,13 @@ pub async fn raise_start(
     (context.propose)(TierChange::RaiseStart { by, start }).await
 }
 
-/// Runs the tasks until the broker stops. Ends at once without a store.
+/// Runs the tasks and reports lasting failures, until the broker stops. Ends at once without a store.
 pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
     let engine = &context.engine;
     let Some(tier) = engine.replicas.tier() else { return Ok(()) };
-    let (mut tasks, mut running) = (JoinSet::new(), HashSet::new());
+    let mut tasks = JoinSet::new();
+    let mut running = HashSet::new();
+    let mut reported = ReportedFailures::new(tier.long_interval());
     let work = async {
         // Retention needs the cluster's time.
         engine.clock.first_comparison().await;
@@ -97,16 +99,18 @@ pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
                 let partition: Arc<Partition> = ended?;
                 running.remove(&Arc::as_ptr(&partition).addr());
             }
-            let image = engine.metadata.snapshot();
-            for topic in image.topics().filter(|topic| topic.uses_tier()) {
-                for (index, _) in topic.partitions() {
-                    if let Lookup::Found(partition) = engine.replicas.find(topic.name.as_str(), index)
-                        && running.insert(Arc::as_ptr(&partition).addr())
-                    {
-                        tasks.spawn(run_replica(Arc::clone(&context), Arc::clone(tier), partition));
-                    }
+            let partitions = tiered_replicas(engine);
+            // This is not left to the replicas' tasks, which may be stuck in a request.
+            report_overdue(tier, &partitions, engine.clock.steady());
+            let mut led_partitions = 0;
+            for partition in partitions {
+                led_partitions += u32::from(partition.leading().is_some());
+                if running.insert(Arc::as_ptr(&partition).addr()) {
+                    tasks.spawn(run_replica(Arc::clone(&context), Arc::clone(tier), partition));
                 }
             }
+            tier.set_led_partitions(led_partitions);
+            reported.update(&engine.problems, tier.lasting_failures(), Instant::now());
             tokio::time::sleep(tier.interval()).await;
         }
     };
@@ -116,63 +120,74 @@ pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
     }
 }
 
+/// This broker's replicas of the topics that use the object store.
+fn tiered_replicas(engine: &Engine) -> Vec<Arc<Partition>> {
+    let image = engine.metadata.snapshot();
+    let mut found = Vec::new();
+    for topic in image.topics().filter(|topic| topic.uses_tier()) {
+        for (index, _) in topic.partitions() {
+            if let Lookup::Found(partition) = engine.replicas.find(topic.name.as_str(), index) {
+                found.push(partition);
+            }
+        }
+    }
+    found
+}
+
 /// Does the work of one replica as long as it exists.
 async fn run_replica(
     context: Arc<TierContext>,
     tier: Arc<BrokerTier>,
     partition: Arc<Partition>,
 ) -> Arc<Partition> {
-    let (engine, subject) = (&context.engine, partition.topic_partition().to_string());
-    let (mut leader, mut failures): (Option<Leader<'_>>, u32) = (None, 0);
-    let mut is_reported = false;
+    let subject = partition.topic_partition().to_string();
+    let (sender, mut requests) = mpsc::channel(1);
+    partition.tier().set_task(sender);
+    let mut leader: Option<Leader<'_>> = None;
+    let mut request = None;
     while !partition.is_retired() {
         let epoch = partition.leading().map(|role| role.leader_epoch);
-        if leader.as_ref().map(|leader| leader.epoch) != epoch {
-            leader = epoch.map(|epoch| Leader::new(&context, &tier, &partition, epoch));
+        if let Some(former) = leader.take_if(|leader| Some(leader.epoch) != epoch) {
+            former.resign();
         }
-        let led = match &mut leader {
-            Some(leader) => leader.step().await,
-            None => Ok(false),
+        let mut has_more = false;
+        if let Some(epoch) = epoch {
+            let leader = leader.get_or_insert_with(|| Leader::new(&context, &tier, &partition, epoch));
+            if let Some(request) = request {
+                leader.serve(request).await;
+            }
+            let uploaded = leader.step().await;
+            tier.report(UPLOADING, &subject, &uploaded);
+            has_more = uploaded.unwrap_or(false);
+        } else {
+            // The caller retries at the new leader.
+            drop(request);
+        }
+        replica_step(&context.engine, &tier, &partition, &subject).await;
+        request = if has_more {
+            requests.try_recv().ok()
+        } else {
+            tokio::time::timeout(tier.interval(), requests.recv()).await.ok().flatten()
         };
-        let released = release_local(engine, &tier, &partition).await;
-        match released.and(led) {
-            Ok(has_more) => {
-                failures = 0;
-                if std::mem::take(&mut is_reported) {
-                    engine.problems.clear(ProblemKind::ObjectStore, &subject);
-                }
-                if has_more {
-                    continue;
-                }
-            }
-            Err(error) => {
-                failures = failures.saturating_add(1);
-                tracing::debug!(partition = subject, %error, "a step for the object store has failed");
-                if let StepError::Tier(error) = error {
-                    tier.counts().failed();
-                    // The broker reports a store that does not answer once for all partitions.
-                    let is_own = !matches!(error, TierError::Unavailable(_));
-                    if is_own && failures >= FAILURES_TO_REPORT && !std::mem::replace(&mut is_reported, true)
-                    {
-                        let message = format!(
-                            "{subject} cannot use the object store, and keeps its records on the disk: {error}"
-                        );
-                        engine.problems.set(
-                            ProblemKind::ObjectStore,
-                            &subject,
-                            message,
-                            "see docs/runbooks/object-store.md",
-                        );
-                    }
-                }
-            }
-        }
-        tokio::time::sleep(tier.interval()).await;
     }
-    engine.problems.clear(ProblemKind::ObjectStore, &subject);
-    engine.problems.clear(ProblemKind::DamagedData, &Leader::damage_subject(&partition));
-    drop(leader);
+    if let Some(former) = leader {
+        former.resign();
+    }
+    for work in OF_REPLICA {
+        tier.forget_failure(work, &subject);
+    }
     partition
+}
+
+/// Does the work that leaders and followers have in common.
+async fn replica_step(engine: &Engine, tier: &BrokerTier, partition: &Arc<Partition>, subject: &str) {
+    let released = release_local(engine, tier, partition).await;
+    tier.report(RELEASING, subject, &released);
+    retry_failed_read(tier, partition, subject).await;
+    // The replica may have caught up without the store.
+    if partition.tier_state().is_none_or(|state| continues_tier(partition.log(), &state)) {
+        tier.forget_failure(STARTING, subject);
+    }
 }
 
 /// Lets retention delete the local segments that are in the store, and runs it. That also closes an old active segment.

@@ -1,5 +1,7 @@
 //! The rules of tiering, with one leader on a simulated disk and an object store in a temporary directory.
 
+mod failures;
+
 use super::leader::Leader;
 use super::task::{StepError, release_local};
 use super::{BrokerTier, TierContext, continues_tier};
@@ -51,7 +53,7 @@ struct Fixture {
     context: TierContext,
     tier: Arc<BrokerTier>,
     partition: Arc<Partition>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl Fixture {
@@ -105,7 +107,7 @@ impl Fixture {
             }),
             before_upload: None,
         };
-        Fixture { context, tier, partition, _directory: directory }
+        Fixture { context, tier, partition, directory }
     }
 
     /// Appends records and syncs them, which commits them if the leader is the only in-sync replica.

@@ -1,4 +1,4 @@
-//! Copies records to the object store: new segments, segments whose objects are damaged, and those of a gap.
+//! Copies records to the object store: new segments, and those between the manifest and the disk.
 
 use super::leader::Leader;
 use super::task::StepError;
@@ -12,8 +12,7 @@ use thalweg_core::batch::empty_batch;
 use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_log::{LogRead, ReadBound};
 use thalweg_runtime::blocking;
-use thalweg_tier::{CHUNK_BYTES, EndState, Manifest, Read, Segment, SegmentId, TierError};
-use tokio::time::Instant;
+use thalweg_tier::{CHUNK_BYTES, EndState, Manifest, Segment, SegmentId, TierError};
 
 /// A commit follows after this many segments, at the latest.
 const SEGMENTS_PER_COMMIT: usize = 32;
@@ -22,7 +21,7 @@ const BYTES_PER_COMMIT: u64 = 256 << 20;
 
 /// Where the records of an upload come from.
 #[derive(Debug, Clone, Copy)]
-enum Source {
+pub(super) enum Source {
     Disk,
     Replica(BrokerId),
     /// Nobody has them. Batches without records take their offsets.
@@ -78,81 +77,9 @@ impl Leader<'_> {
         failure.map_or(Ok(has_more), |error| Err(error.into()))
     }
 
-    async fn producers_at(&self, base: Offset) -> Result<Bytes, TierError> {
+    pub(super) async fn producers_at(&self, base: Offset) -> Result<Bytes, TierError> {
         let log = Arc::clone(self.partition.log());
         Ok(blocking::run(move || log.producers_at(base)).await.map_err(stopped)??.into())
-    }
-
-    /// Uploads the segments again whose objects are damaged or missing, if a replica still has their records.
-    pub(super) async fn repair(&mut self, mut manifest: Arc<Manifest>) -> Result<Arc<Manifest>, StepError> {
-        let (problems, subject) = (&self.context.engine.problems, Leader::damage_subject(self.partition));
-        let mut lost: Option<Range<Offset>> = None;
-        let damaged = self.partition.tier().damaged();
-        if damaged.len() == self.unrepaired.0 && Instant::now() < self.unrepaired.1 {
-            return Ok(manifest);
-        }
-        for id in damaged {
-            let Some(old) = manifest.segments().iter().find(|segment| segment.id == id).cloned() else {
-                self.partition.tier().forget_damage(&id);
-                continue;
-            };
-            let range = id.base.max(manifest.start())..old.end;
-            let _turn = self.tier.turn_to_upload().await;
-            let state = match self.tier.reads().end_state(&old).await {
-                Ok(state) if id.folder == *manifest.folder() => state,
-                Err(error) if !error.is_loss() => return Err(error.into()),
-                _ => {
-                    let epochs = manifest.epochs().between(manifest.start(), old.end).collect();
-                    EndState { epochs, producers: self.producers_at(old.end).await.unwrap_or_default() }
-                }
-            };
-            match self.copy_from_any(range.clone(), &state, old.last_written).await {
-                Ok(Some(new)) => {
-                    let mut next = Manifest::clone(&manifest);
-                    next.replace(new)?;
-                    manifest = self.commit(next, None).await?;
-                    tracing::info!(partition = %self.partition.topic_partition(), segment = %id.base, "a damaged object was replaced");
-                }
-                // Somebody may have restored the object.
-                _ if self.is_readable(&manifest, range.clone()).await => {
-                    self.partition.tier().forget_damage(&id)
-                }
-                _ => {
-                    lost =
-                        Some(lost.map_or(range.clone(), |lost| {
-                            lost.start.min(range.start)..lost.end.max(range.end)
-                        }))
-                }
-            }
-        }
-        self.unrepaired = (self.partition.tier().damaged().len(), Instant::now() + self.tier.long_interval());
-        match lost {
-            Some(Range { start, end }) => {
-                let message = format!(
-                    "records of {subject} between the offsets {start} and {} are damaged or missing, and no replica answers that has them",
-                    end.get() - 1
-                );
-                problems.set(
-                    ProblemKind::DamagedData,
-                    &subject,
-                    message,
-                    "see docs/runbooks/object-store.md",
-                );
-            }
-            None => problems.clear(ProblemKind::DamagedData, &subject),
-        }
-        Ok(manifest)
-    }
-
-    async fn is_readable(&self, manifest: &Manifest, Range { start: mut from, end }: Range<Offset>) -> bool {
-        while from < end {
-            let wanted = Read { from, end, max_bytes: CHUNK_BYTES, whole_first: true, needs_aborted: true };
-            match self.tier.reads().read(manifest, wanted).await {
-                Ok(read) if read.next_offset > from => from = read.next_offset,
-                _ => return false,
-            }
-        }
-        true
     }
 
     /// Uploads the records between the manifest and the disk. Such a gap is left if this replica's retention was ahead of
@@ -195,7 +122,7 @@ impl Leader<'_> {
     }
 
     /// Uploads records from the first replica that has them all. `None` if all have answered that they do not.
-    async fn copy_from_any(
+    pub(super) async fn copy_from_any(
         &self,
         range: Range<Offset>,
         state: &EndState,
@@ -215,7 +142,7 @@ impl Leader<'_> {
         unanswered.map_or(Ok(None), Err)
     }
 
-    async fn copy(
+    pub(super) async fn copy(
         &self,
         source: Source,
         range: Range<Offset>,
@@ -277,7 +204,10 @@ impl Leader<'_> {
             }
             Source::Nowhere => {
                 let last = Offset(end.get() - 1).min(at.advance(i64::from(i32::MAX) - 1));
-                let epoch = self.partition.epoch_of_record(Offset(at.get() - 1)).unwrap_or(LeaderEpoch(0));
+                // A reader continues with this epoch. With an earlier one, its position would count as diverged.
+                let known = self.partition.epoch_of_record(last);
+                let epoch =
+                    known.or(self.partition.epoch_of_record(at.advance(-1))).unwrap_or(LeaderEpoch(0));
                 Ok(made(empty_batch(at, last, epoch), end, Vec::new()))
             }
         }

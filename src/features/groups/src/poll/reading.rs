@@ -355,6 +355,7 @@ impl Polling<'_> {
                 state.next =
                     if decoded.is_complete { read.next_offset.get() } else { decoded.next_offset.get() };
                 state.leader_epoch = last_leader_epoch.unwrap_or(-1);
+                self.skipped.extend(read.lost.into_iter().filter(|gap| gap.next_offset <= state.next));
                 if decoded.records.is_empty() && !is_news(state.next) {
                     continue;
                 }
@@ -366,6 +367,7 @@ impl Polling<'_> {
             } else {
                 state.next = read.next_offset.get();
                 state.leader_epoch = last_leader_epoch.unwrap_or(-1);
+                self.skipped.extend(read.lost);
                 if batches.is_empty() && !is_news(state.next) {
                     continue;
                 }

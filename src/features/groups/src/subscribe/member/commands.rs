@@ -18,7 +18,7 @@ use thalweg_proto::{ApiError, v1};
 
 impl StreamMember {
     /// Handles a message of the relay and queues it for the client.
-    pub fn handle_data(&mut self, data: v1::PartitionData) {
+    pub fn handle_data(&mut self, mut data: v1::PartitionData) {
         let Some(at) = self.partitions.find(&data.topic, data.partition) else { return };
         let Some(part) = self.partitions.get_mut(&at).filter(|part| part.state == State::Reading) else {
             return;
@@ -49,6 +49,9 @@ impl StreamMember {
         let has_moved = data.next_offset > part.next;
         part.next = data.next_offset;
         part.epoch = data.last_leader_epoch;
+        if !data.lost.is_empty() {
+            self.send_status(std::mem::take(&mut data.lost));
+        }
         let epoch = data.last_leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
         let next = Position::new(Offset(data.next_offset), epoch);
         let (bytes, records) = weight(&data);
