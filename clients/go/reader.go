@@ -184,6 +184,9 @@ func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
 			waiting = append(waiting, position)
 			continue
 		}
+		for _, gap := range data.Lost {
+			warnSkipped(r.client.log, place{r.topic, data.Partition}, gap.FirstOffset, gap.NextOffset)
+		}
 		isLate := func(one Record) bool { return r.options.UntilEnd && one.Offset >= r.ends[one.Partition] }
 		records = append(records, slices.DeleteFunc(decode(data), isLate)...)
 		position.Offset, position.LastLeaderEpoch = data.NextOffset, cmp.Or(data.LastLeaderEpoch, position.LastLeaderEpoch)
@@ -209,6 +212,9 @@ func (r *reader) recover(ctx context.Context, position *pb.FetchPartition, err *
 			position.Offset, position.LastLeaderEpoch = firsts[index], nil
 			return nil
 		}
+	}
+	if _, isKnown := r.failingSince[index]; !isKnown && err.is("STORAGE_ERROR") {
+		r.client.log.Warn("thalweg: cannot read a partition; retrying", "partition", place{r.topic, index}.String(), "error", err)
 	}
 	r.failingSince[index] = cmp.Or(r.failingSince[index], r.client.clock.now())
 	if !err.Retriable || r.client.clock.since(r.failingSince[index]) > r.client.timeout {

@@ -78,6 +78,67 @@ func (ProcessKind) EnumDescriptor() ([]byte, []int) {
 	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{0}
 }
 
+// How far the restore of a topic has come.
+type RestoreState int32
+
+const (
+	// The broker is older than this field.
+	RestoreState_RESTORE_STATE_UNSPECIFIED RestoreState = 0
+	// The topic was not created.
+	RestoreState_RESTORE_STATE_PLANNED RestoreState = 1
+	// The topic exists, but the offsets of its groups are not restored.
+	RestoreState_RESTORE_STATE_UNFINISHED RestoreState = 2
+	// The topic exists, and each group has its offsets or an error.
+	RestoreState_RESTORE_STATE_RESTORED RestoreState = 3
+	// An earlier job has restored the topic. This one has not changed it.
+	RestoreState_RESTORE_STATE_RESTORED_BEFORE RestoreState = 4
+)
+
+// Enum value maps for RestoreState.
+var (
+	RestoreState_name = map[int32]string{
+		0: "RESTORE_STATE_UNSPECIFIED",
+		1: "RESTORE_STATE_PLANNED",
+		2: "RESTORE_STATE_UNFINISHED",
+		3: "RESTORE_STATE_RESTORED",
+		4: "RESTORE_STATE_RESTORED_BEFORE",
+	}
+	RestoreState_value = map[string]int32{
+		"RESTORE_STATE_UNSPECIFIED":     0,
+		"RESTORE_STATE_PLANNED":         1,
+		"RESTORE_STATE_UNFINISHED":      2,
+		"RESTORE_STATE_RESTORED":        3,
+		"RESTORE_STATE_RESTORED_BEFORE": 4,
+	}
+)
+
+func (x RestoreState) Enum() *RestoreState {
+	p := new(RestoreState)
+	*p = x
+	return p
+}
+
+func (x RestoreState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RestoreState) Descriptor() protoreflect.EnumDescriptor {
+	return file_thalweg_v1_admin_proto_enumTypes[1].Descriptor()
+}
+
+func (RestoreState) Type() protoreflect.EnumType {
+	return &file_thalweg_v1_admin_proto_enumTypes[1]
+}
+
+func (x RestoreState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RestoreState.Descriptor instead.
+func (RestoreState) EnumDescriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{1}
+}
+
 // Topics to create.
 type CreateTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -416,7 +477,9 @@ type DeleteTopicsRequest struct {
 	// From 1 to 1,000 names.
 	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// Only check the request; delete nothing.
-	ValidateOnly  bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Remove the data without a grace period. This cannot be undone.
+	Purge         bool `protobuf:"varint,3,opt,name=purge,proto3" json:"purge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -461,6 +524,13 @@ func (x *DeleteTopicsRequest) GetNames() []string {
 func (x *DeleteTopicsRequest) GetValidateOnly() bool {
 	if x != nil {
 		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *DeleteTopicsRequest) GetPurge() bool {
+	if x != nil {
+		return x.Purge
 	}
 	return false
 }
@@ -575,6 +645,418 @@ func (x *DeleteTopicResult) GetError() *Error {
 	return nil
 }
 
+// Asks for the deleted topics.
+type ListDeletedTopicsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDeletedTopicsRequest) Reset() {
+	*x = ListDeletedTopicsRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDeletedTopicsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDeletedTopicsRequest) ProtoMessage() {}
+
+func (x *ListDeletedTopicsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDeletedTopicsRequest.ProtoReflect.Descriptor instead.
+func (*ListDeletedTopicsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+// The topics that can be undeleted.
+type ListDeletedTopicsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 10,000 topics. Several can have the same name.
+	Topics        []*DeletedTopic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDeletedTopicsResponse) Reset() {
+	*x = ListDeletedTopicsResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDeletedTopicsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDeletedTopicsResponse) ProtoMessage() {}
+
+func (x *ListDeletedTopicsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDeletedTopicsResponse.ProtoReflect.Descriptor instead.
+func (*ListDeletedTopicsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListDeletedTopicsResponse) GetTopics() []*DeletedTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// A deleted topic in its grace period.
+type DeletedTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The topic's id.
+	TopicId string `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The number of partitions.
+	PartitionCount int32 `protobuf:"varint,3,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
+	// The partitions of which no broker has a complete copy, because disks have filled up or were lost.
+	LostPartitions []int32 `protobuf:"varint,4,rep,packed,name=lost_partitions,json=lostPartitions,proto3" json:"lost_partitions,omitempty"`
+	// The time of the deletion, in milliseconds since 1970.
+	DeletedAtMs int64 `protobuf:"varint,5,opt,name=deleted_at_ms,json=deletedAtMs,proto3" json:"deleted_at_ms,omitempty"`
+	// The latest end of the grace period, in milliseconds since 1970.
+	PurgeAtMs     int64 `protobuf:"varint,6,opt,name=purge_at_ms,json=purgeAtMs,proto3" json:"purge_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeletedTopic) Reset() {
+	*x = DeletedTopic{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeletedTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeletedTopic) ProtoMessage() {}
+
+func (x *DeletedTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeletedTopic.ProtoReflect.Descriptor instead.
+func (*DeletedTopic) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DeletedTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeletedTopic) GetTopicId() string {
+	if x != nil {
+		return x.TopicId
+	}
+	return ""
+}
+
+func (x *DeletedTopic) GetPartitionCount() int32 {
+	if x != nil {
+		return x.PartitionCount
+	}
+	return 0
+}
+
+func (x *DeletedTopic) GetLostPartitions() []int32 {
+	if x != nil {
+		return x.LostPartitions
+	}
+	return nil
+}
+
+func (x *DeletedTopic) GetDeletedAtMs() int64 {
+	if x != nil {
+		return x.DeletedAtMs
+	}
+	return 0
+}
+
+func (x *DeletedTopic) GetPurgeAtMs() int64 {
+	if x != nil {
+		return x.PurgeAtMs
+	}
+	return 0
+}
+
+// A topic to undelete.
+type UndeleteTopicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The topic's id. Required if several deleted topics have the name. With it, the request is idempotent.
+	TopicId string `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Also undelete a topic with lost partitions. They get what other replicas and the object store have.
+	AcceptLoss    bool `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndeleteTopicRequest) Reset() {
+	*x = UndeleteTopicRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndeleteTopicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndeleteTopicRequest) ProtoMessage() {}
+
+func (x *UndeleteTopicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndeleteTopicRequest.ProtoReflect.Descriptor instead.
+func (*UndeleteTopicRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *UndeleteTopicRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UndeleteTopicRequest) GetTopicId() string {
+	if x != nil {
+		return x.TopicId
+	}
+	return ""
+}
+
+func (x *UndeleteTopicRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
+}
+
+// The undeleted topic.
+type UndeleteTopicResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic. Partitions whose replicas are down have no leader yet.
+	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The partitions that may have lost records.
+	LostPartitions []int32 `protobuf:"varint,2,rep,packed,name=lost_partitions,json=lostPartitions,proto3" json:"lost_partitions,omitempty"`
+	// The version of the metadata that holds the change.
+	MetadataVersion uint64 `protobuf:"varint,3,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *UndeleteTopicResponse) Reset() {
+	*x = UndeleteTopicResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndeleteTopicResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndeleteTopicResponse) ProtoMessage() {}
+
+func (x *UndeleteTopicResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndeleteTopicResponse.ProtoReflect.Descriptor instead.
+func (*UndeleteTopicResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UndeleteTopicResponse) GetTopic() *Topic {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *UndeleteTopicResponse) GetLostPartitions() []int32 {
+	if x != nil {
+		return x.LostPartitions
+	}
+	return nil
+}
+
+func (x *UndeleteTopicResponse) GetMetadataVersion() uint64 {
+	if x != nil {
+		return x.MetadataVersion
+	}
+	return 0
+}
+
+// Deleted topics to purge. An existing topic with the same name is not affected.
+type PurgeDeletedTopicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The id of one topic; empty: all deleted topics with the name.
+	TopicId       string `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeDeletedTopicRequest) Reset() {
+	*x = PurgeDeletedTopicRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeDeletedTopicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeDeletedTopicRequest) ProtoMessage() {}
+
+func (x *PurgeDeletedTopicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeDeletedTopicRequest.ProtoReflect.Descriptor instead.
+func (*PurgeDeletedTopicRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PurgeDeletedTopicRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PurgeDeletedTopicRequest) GetTopicId() string {
+	if x != nil {
+		return x.TopicId
+	}
+	return ""
+}
+
+// The purged topics.
+type PurgeDeletedTopicResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their ids.
+	TopicIds []string `protobuf:"bytes,1,rep,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	// The version of the metadata that holds the change.
+	MetadataVersion uint64 `protobuf:"varint,2,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *PurgeDeletedTopicResponse) Reset() {
+	*x = PurgeDeletedTopicResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeDeletedTopicResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeDeletedTopicResponse) ProtoMessage() {}
+
+func (x *PurgeDeletedTopicResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeDeletedTopicResponse.ProtoReflect.Descriptor instead.
+func (*PurgeDeletedTopicResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *PurgeDeletedTopicResponse) GetTopicIds() []string {
+	if x != nil {
+		return x.TopicIds
+	}
+	return nil
+}
+
+func (x *PurgeDeletedTopicResponse) GetMetadataVersion() uint64 {
+	if x != nil {
+		return x.MetadataVersion
+	}
+	return 0
+}
+
 // Selects a page of topics.
 type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -594,7 +1076,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[8]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +1088,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[8]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +1101,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListTopicsRequest) GetPageSize() uint32 {
@@ -670,7 +1152,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[9]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +1164,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[9]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +1177,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*TopicListing {
@@ -731,7 +1213,7 @@ type TopicListing struct {
 
 func (x *TopicListing) Reset() {
 	*x = TopicListing{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[10]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +1225,7 @@ func (x *TopicListing) String() string {
 func (*TopicListing) ProtoMessage() {}
 
 func (x *TopicListing) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[10]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +1238,7 @@ func (x *TopicListing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicListing.ProtoReflect.Descriptor instead.
 func (*TopicListing) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TopicListing) GetName() string {
@@ -806,7 +1288,7 @@ type DescribeTopicsRequest struct {
 
 func (x *DescribeTopicsRequest) Reset() {
 	*x = DescribeTopicsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[11]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +1300,7 @@ func (x *DescribeTopicsRequest) String() string {
 func (*DescribeTopicsRequest) ProtoMessage() {}
 
 func (x *DescribeTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[11]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +1313,7 @@ func (x *DescribeTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DescribeTopicsRequest) GetNames() []string {
@@ -852,7 +1334,7 @@ type DescribeTopicsResponse struct {
 
 func (x *DescribeTopicsResponse) Reset() {
 	*x = DescribeTopicsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[12]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +1346,7 @@ func (x *DescribeTopicsResponse) String() string {
 func (*DescribeTopicsResponse) ProtoMessage() {}
 
 func (x *DescribeTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[12]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +1359,7 @@ func (x *DescribeTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DescribeTopicsResponse) GetResults() []*DescribeTopicResult {
@@ -902,7 +1384,7 @@ type DescribeTopicResult struct {
 
 func (x *DescribeTopicResult) Reset() {
 	*x = DescribeTopicResult{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[13]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +1396,7 @@ func (x *DescribeTopicResult) String() string {
 func (*DescribeTopicResult) ProtoMessage() {}
 
 func (x *DescribeTopicResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[13]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1409,7 @@ func (x *DescribeTopicResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicResult.ProtoReflect.Descriptor instead.
 func (*DescribeTopicResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DescribeTopicResult) GetName() string {
@@ -972,7 +1454,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[14]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1466,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[14]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1479,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Topic) GetName() string {
@@ -1069,7 +1551,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[15]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1081,7 +1563,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[15]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1094,7 +1576,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Partition) GetPartition() int32 {
@@ -1177,7 +1659,7 @@ type CreatePartitionsRequest struct {
 
 func (x *CreatePartitionsRequest) Reset() {
 	*x = CreatePartitionsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[16]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1671,7 @@ func (x *CreatePartitionsRequest) String() string {
 func (*CreatePartitionsRequest) ProtoMessage() {}
 
 func (x *CreatePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[16]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1684,7 @@ func (x *CreatePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*CreatePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreatePartitionsRequest) GetTopic() string {
@@ -1246,7 +1728,7 @@ type CreatePartitionsResponse struct {
 
 func (x *CreatePartitionsResponse) Reset() {
 	*x = CreatePartitionsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[17]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1258,7 +1740,7 @@ func (x *CreatePartitionsResponse) String() string {
 func (*CreatePartitionsResponse) ProtoMessage() {}
 
 func (x *CreatePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[17]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1271,7 +1753,7 @@ func (x *CreatePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*CreatePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreatePartitionsResponse) GetTopic() *Topic {
@@ -1299,7 +1781,7 @@ type DescribeConfigsRequest struct {
 
 func (x *DescribeConfigsRequest) Reset() {
 	*x = DescribeConfigsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[18]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1793,7 @@ func (x *DescribeConfigsRequest) String() string {
 func (*DescribeConfigsRequest) ProtoMessage() {}
 
 func (x *DescribeConfigsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[18]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1806,7 @@ func (x *DescribeConfigsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeConfigsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeConfigsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DescribeConfigsRequest) GetTopic() string {
@@ -1345,7 +1827,7 @@ type DescribeConfigsResponse struct {
 
 func (x *DescribeConfigsResponse) Reset() {
 	*x = DescribeConfigsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[19]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1839,7 @@ func (x *DescribeConfigsResponse) String() string {
 func (*DescribeConfigsResponse) ProtoMessage() {}
 
 func (x *DescribeConfigsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[19]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1852,7 @@ func (x *DescribeConfigsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeConfigsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeConfigsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DescribeConfigsResponse) GetConfigs() []*ConfigEntry {
@@ -1401,7 +1883,7 @@ type ConfigEntry struct {
 
 func (x *ConfigEntry) Reset() {
 	*x = ConfigEntry{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[20]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1895,7 @@ func (x *ConfigEntry) String() string {
 func (*ConfigEntry) ProtoMessage() {}
 
 func (x *ConfigEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[20]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1908,7 @@ func (x *ConfigEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigEntry.ProtoReflect.Descriptor instead.
 func (*ConfigEntry) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ConfigEntry) GetName() string {
@@ -1488,7 +1970,7 @@ type AlterConfigsRequest struct {
 
 func (x *AlterConfigsRequest) Reset() {
 	*x = AlterConfigsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[21]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1982,7 @@ func (x *AlterConfigsRequest) String() string {
 func (*AlterConfigsRequest) ProtoMessage() {}
 
 func (x *AlterConfigsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[21]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1995,7 @@ func (x *AlterConfigsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConfigsRequest.ProtoReflect.Descriptor instead.
 func (*AlterConfigsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AlterConfigsRequest) GetTopic() string {
@@ -1557,7 +2039,7 @@ type AlterConfigsResponse struct {
 
 func (x *AlterConfigsResponse) Reset() {
 	*x = AlterConfigsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[22]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +2051,7 @@ func (x *AlterConfigsResponse) String() string {
 func (*AlterConfigsResponse) ProtoMessage() {}
 
 func (x *AlterConfigsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[22]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +2064,7 @@ func (x *AlterConfigsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConfigsResponse.ProtoReflect.Descriptor instead.
 func (*AlterConfigsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AlterConfigsResponse) GetConfigs() map[string]string {
@@ -1614,7 +2096,7 @@ type DeleteRecordsRequest struct {
 
 func (x *DeleteRecordsRequest) Reset() {
 	*x = DeleteRecordsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[23]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +2108,7 @@ func (x *DeleteRecordsRequest) String() string {
 func (*DeleteRecordsRequest) ProtoMessage() {}
 
 func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[23]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +2121,7 @@ func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeleteRecordsRequest) GetPartitions() []*DeleteRecordsPartition {
@@ -1678,7 +2160,7 @@ type DeleteRecordsPartition struct {
 
 func (x *DeleteRecordsPartition) Reset() {
 	*x = DeleteRecordsPartition{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[24]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +2172,7 @@ func (x *DeleteRecordsPartition) String() string {
 func (*DeleteRecordsPartition) ProtoMessage() {}
 
 func (x *DeleteRecordsPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[24]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +2185,7 @@ func (x *DeleteRecordsPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsPartition.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsPartition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteRecordsPartition) GetTopic() string {
@@ -1738,7 +2220,7 @@ type DeleteRecordsResponse struct {
 
 func (x *DeleteRecordsResponse) Reset() {
 	*x = DeleteRecordsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[25]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +2232,7 @@ func (x *DeleteRecordsResponse) String() string {
 func (*DeleteRecordsResponse) ProtoMessage() {}
 
 func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[25]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +2245,7 @@ func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteRecordsResponse) GetResults() []*DeleteRecordsResult {
@@ -1790,7 +2272,7 @@ type DeleteRecordsResult struct {
 
 func (x *DeleteRecordsResult) Reset() {
 	*x = DeleteRecordsResult{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[26]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +2284,7 @@ func (x *DeleteRecordsResult) String() string {
 func (*DeleteRecordsResult) ProtoMessage() {}
 
 func (x *DeleteRecordsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[26]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +2297,7 @@ func (x *DeleteRecordsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsResult.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteRecordsResult) GetTopic() string {
@@ -1859,7 +2341,7 @@ type TopicPartition struct {
 
 func (x *TopicPartition) Reset() {
 	*x = TopicPartition{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[27]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1871,7 +2353,7 @@ func (x *TopicPartition) String() string {
 func (*TopicPartition) ProtoMessage() {}
 
 func (x *TopicPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[27]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1884,7 +2366,7 @@ func (x *TopicPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartition.ProtoReflect.Descriptor instead.
 func (*TopicPartition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TopicPartition) GetTopic() string {
@@ -1916,7 +2398,7 @@ type ElectLeadersRequest struct {
 
 func (x *ElectLeadersRequest) Reset() {
 	*x = ElectLeadersRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[28]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2410,7 @@ func (x *ElectLeadersRequest) String() string {
 func (*ElectLeadersRequest) ProtoMessage() {}
 
 func (x *ElectLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[28]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2423,7 @@ func (x *ElectLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectLeadersRequest.ProtoReflect.Descriptor instead.
 func (*ElectLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ElectLeadersRequest) GetPartitions() []*TopicPartition {
@@ -1971,7 +2453,7 @@ type ElectLeadersResponse struct {
 
 func (x *ElectLeadersResponse) Reset() {
 	*x = ElectLeadersResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[29]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2465,7 @@ func (x *ElectLeadersResponse) String() string {
 func (*ElectLeadersResponse) ProtoMessage() {}
 
 func (x *ElectLeadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[29]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2478,7 @@ func (x *ElectLeadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectLeadersResponse.ProtoReflect.Descriptor instead.
 func (*ElectLeadersResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ElectLeadersResponse) GetElected() []*TopicPartition {
@@ -2026,7 +2508,7 @@ type ReassignPartitionsRequest struct {
 
 func (x *ReassignPartitionsRequest) Reset() {
 	*x = ReassignPartitionsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[30]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2520,7 @@ func (x *ReassignPartitionsRequest) String() string {
 func (*ReassignPartitionsRequest) ProtoMessage() {}
 
 func (x *ReassignPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[30]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2533,7 @@ func (x *ReassignPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ReassignPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReassignPartitionsRequest) GetReassignments() []*PartitionReassignment {
@@ -2084,7 +2566,7 @@ type PartitionReassignment struct {
 
 func (x *PartitionReassignment) Reset() {
 	*x = PartitionReassignment{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[31]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2578,7 @@ func (x *PartitionReassignment) String() string {
 func (*PartitionReassignment) ProtoMessage() {}
 
 func (x *PartitionReassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[31]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2591,7 @@ func (x *PartitionReassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionReassignment.ProtoReflect.Descriptor instead.
 func (*PartitionReassignment) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PartitionReassignment) GetTopic() string {
@@ -2146,7 +2628,7 @@ type ReassignPartitionsResponse struct {
 
 func (x *ReassignPartitionsResponse) Reset() {
 	*x = ReassignPartitionsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[32]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2640,7 @@ func (x *ReassignPartitionsResponse) String() string {
 func (*ReassignPartitionsResponse) ProtoMessage() {}
 
 func (x *ReassignPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[32]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2653,7 @@ func (x *ReassignPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ReassignPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReassignPartitionsResponse) GetResults() []*ReassignResult {
@@ -2206,7 +2688,7 @@ type ReassignResult struct {
 
 func (x *ReassignResult) Reset() {
 	*x = ReassignResult{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[33]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2700,7 @@ func (x *ReassignResult) String() string {
 func (*ReassignResult) ProtoMessage() {}
 
 func (x *ReassignResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[33]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2713,7 @@ func (x *ReassignResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignResult.ProtoReflect.Descriptor instead.
 func (*ReassignResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReassignResult) GetTopic() string {
@@ -2277,7 +2759,7 @@ type ListReassignmentsRequest struct {
 
 func (x *ListReassignmentsRequest) Reset() {
 	*x = ListReassignmentsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[34]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2771,7 @@ func (x *ListReassignmentsRequest) String() string {
 func (*ListReassignmentsRequest) ProtoMessage() {}
 
 func (x *ListReassignmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[34]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2784,7 @@ func (x *ListReassignmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReassignmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListReassignmentsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListReassignmentsRequest) GetTopics() []string {
@@ -2339,7 +2821,7 @@ type ListReassignmentsResponse struct {
 
 func (x *ListReassignmentsResponse) Reset() {
 	*x = ListReassignmentsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[35]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2833,7 @@ func (x *ListReassignmentsResponse) String() string {
 func (*ListReassignmentsResponse) ProtoMessage() {}
 
 func (x *ListReassignmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[35]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2846,7 @@ func (x *ListReassignmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReassignmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListReassignmentsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListReassignmentsResponse) GetReassignments() []*Reassignment {
@@ -2407,7 +2889,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[36]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2419,7 +2901,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[36]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2432,7 +2914,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Reassignment) GetTopic() string {
@@ -2504,7 +2986,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[37]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2998,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[37]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +3011,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DrainBrokerRequest) GetBrokerId() int32 {
@@ -2562,7 +3044,7 @@ type DrainBrokerResponse struct {
 
 func (x *DrainBrokerResponse) Reset() {
 	*x = DrainBrokerResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[38]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +3056,7 @@ func (x *DrainBrokerResponse) String() string {
 func (*DrainBrokerResponse) ProtoMessage() {}
 
 func (x *DrainBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[38]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +3069,7 @@ func (x *DrainBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerResponse.ProtoReflect.Descriptor instead.
 func (*DrainBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DrainBrokerResponse) GetReplicasLeft() uint32 {
@@ -2622,7 +3104,7 @@ type UnregisterBrokerRequest struct {
 
 func (x *UnregisterBrokerRequest) Reset() {
 	*x = UnregisterBrokerRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[39]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2634,7 +3116,7 @@ func (x *UnregisterBrokerRequest) String() string {
 func (*UnregisterBrokerRequest) ProtoMessage() {}
 
 func (x *UnregisterBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[39]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2647,7 +3129,7 @@ func (x *UnregisterBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterBrokerRequest.ProtoReflect.Descriptor instead.
 func (*UnregisterBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UnregisterBrokerRequest) GetBrokerId() int32 {
@@ -2668,7 +3150,7 @@ type UnregisterBrokerResponse struct {
 
 func (x *UnregisterBrokerResponse) Reset() {
 	*x = UnregisterBrokerResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[40]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +3162,7 @@ func (x *UnregisterBrokerResponse) String() string {
 func (*UnregisterBrokerResponse) ProtoMessage() {}
 
 func (x *UnregisterBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[40]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +3175,7 @@ func (x *UnregisterBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterBrokerResponse.ProtoReflect.Descriptor instead.
 func (*UnregisterBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UnregisterBrokerResponse) GetMetadataVersion() uint64 {
@@ -2714,7 +3196,7 @@ type UnregisterCoordinatorRequest struct {
 
 func (x *UnregisterCoordinatorRequest) Reset() {
 	*x = UnregisterCoordinatorRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[41]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +3208,7 @@ func (x *UnregisterCoordinatorRequest) String() string {
 func (*UnregisterCoordinatorRequest) ProtoMessage() {}
 
 func (x *UnregisterCoordinatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[41]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +3221,7 @@ func (x *UnregisterCoordinatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterCoordinatorRequest.ProtoReflect.Descriptor instead.
 func (*UnregisterCoordinatorRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UnregisterCoordinatorRequest) GetCoordinatorId() int32 {
@@ -2760,7 +3242,7 @@ type UnregisterCoordinatorResponse struct {
 
 func (x *UnregisterCoordinatorResponse) Reset() {
 	*x = UnregisterCoordinatorResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[42]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2772,7 +3254,7 @@ func (x *UnregisterCoordinatorResponse) String() string {
 func (*UnregisterCoordinatorResponse) ProtoMessage() {}
 
 func (x *UnregisterCoordinatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[42]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2785,7 +3267,7 @@ func (x *UnregisterCoordinatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterCoordinatorResponse.ProtoReflect.Descriptor instead.
 func (*UnregisterCoordinatorResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UnregisterCoordinatorResponse) GetMetadataVersion() uint64 {
@@ -2808,7 +3290,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[43]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +3302,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[43]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +3315,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AddVoterRequest) GetNodeId() uint64 {
@@ -2861,7 +3343,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[44]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +3355,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[44]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +3368,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AddVoterResponse) GetVoters() []uint64 {
@@ -2907,7 +3389,7 @@ type RemoveVoterRequest struct {
 
 func (x *RemoveVoterRequest) Reset() {
 	*x = RemoveVoterRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[45]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2919,7 +3401,7 @@ func (x *RemoveVoterRequest) String() string {
 func (*RemoveVoterRequest) ProtoMessage() {}
 
 func (x *RemoveVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[45]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2932,7 +3414,7 @@ func (x *RemoveVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVoterRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVoterRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RemoveVoterRequest) GetNodeId() uint64 {
@@ -2953,7 +3435,7 @@ type RemoveVoterResponse struct {
 
 func (x *RemoveVoterResponse) Reset() {
 	*x = RemoveVoterResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[46]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +3447,7 @@ func (x *RemoveVoterResponse) String() string {
 func (*RemoveVoterResponse) ProtoMessage() {}
 
 func (x *RemoveVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[46]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +3460,7 @@ func (x *RemoveVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVoterResponse.ProtoReflect.Descriptor instead.
 func (*RemoveVoterResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RemoveVoterResponse) GetVoters() []uint64 {
@@ -2997,7 +3479,7 @@ type DescribeFeaturesRequest struct {
 
 func (x *DescribeFeaturesRequest) Reset() {
 	*x = DescribeFeaturesRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[47]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3491,7 @@ func (x *DescribeFeaturesRequest) String() string {
 func (*DescribeFeaturesRequest) ProtoMessage() {}
 
 func (x *DescribeFeaturesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[47]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3504,7 @@ func (x *DescribeFeaturesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFeaturesRequest.ProtoReflect.Descriptor instead.
 func (*DescribeFeaturesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 // The feature levels of the cluster and its processes.
@@ -3042,7 +3524,7 @@ type DescribeFeaturesResponse struct {
 
 func (x *DescribeFeaturesResponse) Reset() {
 	*x = DescribeFeaturesResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[48]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3536,7 @@ func (x *DescribeFeaturesResponse) String() string {
 func (*DescribeFeaturesResponse) ProtoMessage() {}
 
 func (x *DescribeFeaturesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[48]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3549,7 @@ func (x *DescribeFeaturesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeFeaturesResponse.ProtoReflect.Descriptor instead.
 func (*DescribeFeaturesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DescribeFeaturesResponse) GetLevel() uint32 {
@@ -3120,7 +3602,7 @@ type FeatureSupport struct {
 
 func (x *FeatureSupport) Reset() {
 	*x = FeatureSupport{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[49]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3614,7 @@ func (x *FeatureSupport) String() string {
 func (*FeatureSupport) ProtoMessage() {}
 
 func (x *FeatureSupport) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[49]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3627,7 @@ func (x *FeatureSupport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeatureSupport.ProtoReflect.Descriptor instead.
 func (*FeatureSupport) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FeatureSupport) GetKind() ProcessKind {
@@ -3203,7 +3685,7 @@ type UpgradeFeaturesRequest struct {
 
 func (x *UpgradeFeaturesRequest) Reset() {
 	*x = UpgradeFeaturesRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[50]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3697,7 @@ func (x *UpgradeFeaturesRequest) String() string {
 func (*UpgradeFeaturesRequest) ProtoMessage() {}
 
 func (x *UpgradeFeaturesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[50]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3710,7 @@ func (x *UpgradeFeaturesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFeaturesRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeFeaturesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UpgradeFeaturesRequest) GetLevel() uint32 {
@@ -3260,7 +3742,7 @@ type UpgradeFeaturesResponse struct {
 
 func (x *UpgradeFeaturesResponse) Reset() {
 	*x = UpgradeFeaturesResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[51]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3272,7 +3754,7 @@ func (x *UpgradeFeaturesResponse) String() string {
 func (*UpgradeFeaturesResponse) ProtoMessage() {}
 
 func (x *UpgradeFeaturesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[51]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3285,7 +3767,7 @@ func (x *UpgradeFeaturesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeFeaturesResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeFeaturesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UpgradeFeaturesResponse) GetLevel() uint32 {
@@ -3318,7 +3800,7 @@ type ListSetAsideRequest struct {
 
 func (x *ListSetAsideRequest) Reset() {
 	*x = ListSetAsideRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[52]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3812,7 @@ func (x *ListSetAsideRequest) String() string {
 func (*ListSetAsideRequest) ProtoMessage() {}
 
 func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[52]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3825,7 @@ func (x *ListSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 // The data that was set aside, ordered by topic, partition and broker.
@@ -3357,7 +3839,7 @@ type ListSetAsideResponse struct {
 
 func (x *ListSetAsideResponse) Reset() {
 	*x = ListSetAsideResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[53]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3851,7 @@ func (x *ListSetAsideResponse) String() string {
 func (*ListSetAsideResponse) ProtoMessage() {}
 
 func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[53]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3864,7 @@ func (x *ListSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListSetAsideResponse) GetData() []*SetAsideData {
@@ -3415,7 +3897,7 @@ type SetAsideData struct {
 
 func (x *SetAsideData) Reset() {
 	*x = SetAsideData{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[54]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3427,7 +3909,7 @@ func (x *SetAsideData) String() string {
 func (*SetAsideData) ProtoMessage() {}
 
 func (x *SetAsideData) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[54]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3440,7 +3922,7 @@ func (x *SetAsideData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAsideData.ProtoReflect.Descriptor instead.
 func (*SetAsideData) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetAsideData) GetTopic() string {
@@ -3509,7 +3991,7 @@ type RestoreSetAsideRequest struct {
 
 func (x *RestoreSetAsideRequest) Reset() {
 	*x = RestoreSetAsideRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[55]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +4003,7 @@ func (x *RestoreSetAsideRequest) String() string {
 func (*RestoreSetAsideRequest) ProtoMessage() {}
 
 func (x *RestoreSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[55]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +4016,7 @@ func (x *RestoreSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RestoreSetAsideRequest) GetTopics() []string {
@@ -3571,7 +4053,7 @@ type RestoreSetAsideResponse struct {
 
 func (x *RestoreSetAsideResponse) Reset() {
 	*x = RestoreSetAsideResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[56]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3583,7 +4065,7 @@ func (x *RestoreSetAsideResponse) String() string {
 func (*RestoreSetAsideResponse) ProtoMessage() {}
 
 func (x *RestoreSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[56]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3596,7 +4078,7 @@ func (x *RestoreSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RestoreSetAsideResponse) GetResults() []*RestoreSetAsideResult {
@@ -3628,7 +4110,7 @@ type RestoreSetAsideResult struct {
 
 func (x *RestoreSetAsideResult) Reset() {
 	*x = RestoreSetAsideResult{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[57]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +4122,7 @@ func (x *RestoreSetAsideResult) String() string {
 func (*RestoreSetAsideResult) ProtoMessage() {}
 
 func (x *RestoreSetAsideResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[57]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +4135,7 @@ func (x *RestoreSetAsideResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSetAsideResult.ProtoReflect.Descriptor instead.
 func (*RestoreSetAsideResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RestoreSetAsideResult) GetTopic() string {
@@ -3689,7 +4171,7 @@ type DeleteSetAsideRequest struct {
 
 func (x *DeleteSetAsideRequest) Reset() {
 	*x = DeleteSetAsideRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[58]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3701,7 +4183,7 @@ func (x *DeleteSetAsideRequest) String() string {
 func (*DeleteSetAsideRequest) ProtoMessage() {}
 
 func (x *DeleteSetAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[58]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3714,7 +4196,7 @@ func (x *DeleteSetAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSetAsideRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSetAsideRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeleteSetAsideRequest) GetTopics() []string {
@@ -3735,7 +4217,7 @@ type DeleteSetAsideResponse struct {
 
 func (x *DeleteSetAsideResponse) Reset() {
 	*x = DeleteSetAsideResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[59]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3747,7 +4229,7 @@ func (x *DeleteSetAsideResponse) String() string {
 func (*DeleteSetAsideResponse) ProtoMessage() {}
 
 func (x *DeleteSetAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[59]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3760,7 +4242,7 @@ func (x *DeleteSetAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSetAsideResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSetAsideResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DeleteSetAsideResponse) GetDeleted() uint32 {
@@ -3783,7 +4265,7 @@ type ListStoredTopicsRequest struct {
 
 func (x *ListStoredTopicsRequest) Reset() {
 	*x = ListStoredTopicsRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[60]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +4277,7 @@ func (x *ListStoredTopicsRequest) String() string {
 func (*ListStoredTopicsRequest) ProtoMessage() {}
 
 func (x *ListStoredTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[60]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +4290,7 @@ func (x *ListStoredTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoredTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListStoredTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListStoredTopicsRequest) GetClusterId() string {
@@ -3838,7 +4320,7 @@ type ListStoredTopicsResponse struct {
 
 func (x *ListStoredTopicsResponse) Reset() {
 	*x = ListStoredTopicsResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[61]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3850,7 +4332,7 @@ func (x *ListStoredTopicsResponse) String() string {
 func (*ListStoredTopicsResponse) ProtoMessage() {}
 
 func (x *ListStoredTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[61]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3863,7 +4345,7 @@ func (x *ListStoredTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoredTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListStoredTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ListStoredTopicsResponse) GetTopics() []*StoredTopic {
@@ -3898,14 +4380,16 @@ type StoredTopic struct {
 	// The number of groups whose offsets are saved.
 	GroupCount uint32 `protobuf:"varint,7,opt,name=group_count,json=groupCount,proto3" json:"group_count,omitempty"`
 	// Why its description cannot be read.
-	Error         *Error `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	Error *Error `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	// Whether its cluster has deleted it, and keeps its objects only for the grace period.
+	IsDeleted     bool `protobuf:"varint,9,opt,name=is_deleted,json=isDeleted,proto3" json:"is_deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoredTopic) Reset() {
 	*x = StoredTopic{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[62]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3917,7 +4401,7 @@ func (x *StoredTopic) String() string {
 func (*StoredTopic) ProtoMessage() {}
 
 func (x *StoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[62]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3930,7 +4414,7 @@ func (x *StoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredTopic.ProtoReflect.Descriptor instead.
 func (*StoredTopic) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *StoredTopic) GetClusterId() string {
@@ -3989,6 +4473,342 @@ func (x *StoredTopic) GetError() *Error {
 	return nil
 }
 
+func (x *StoredTopic) GetIsDeleted() bool {
+	if x != nil {
+		return x.IsDeleted
+	}
+	return false
+}
+
+// Topics of the object store to restore.
+type RestoreStoredTopicsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names or ids of up to 1,000 topics. A name means the latest generation of a topic that was restored before.
+	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// In place of topics: all topics of one cluster, without the deleted ones.
+	All bool `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
+	// The names or ids of up to 1,000 topics that all leaves out.
+	ExceptTopics []string `protobuf:"bytes,3,rep,name=except_topics,json=exceptTopics,proto3" json:"except_topics,omitempty"`
+	// See StoredTopic.cluster_id. It is needed if the request fits several clusters.
+	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The new name of a single topic. Default: its old name.
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of replicas of each partition. Default: as before.
+	ReplicationFactor *int32 `protobuf:"varint,6,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
+	// Settings that replace the saved ones.
+	Configs map[string]string `protobuf:"bytes,7,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
+	WithoutSchemas bool `protobuf:"varint,8,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
+	// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
+	SkipDeniedGroups bool `protobuf:"varint,9,opt,name=skip_denied_groups,json=skipDeniedGroups,proto3" json:"skip_denied_groups,omitempty"`
+	// Restore a topic although some of its objects cannot be read.
+	AllowMissing bool `protobuf:"varint,10,opt,name=allow_missing,json=allowMissing,proto3" json:"allow_missing,omitempty"`
+	// Restore a topic although records exceed its saved retention.ms or retention.bytes.
+	AllowExpiry bool `protobuf:"varint,11,opt,name=allow_expiry,json=allowExpiry,proto3" json:"allow_expiry,omitempty"`
+	// Take the last saved offsets of groups, even if the store lacks records that the groups had written by then.
+	NewestOffsets bool `protobuf:"varint,12,opt,name=newest_offsets,json=newestOffsets,proto3" json:"newest_offsets,omitempty"`
+	// Take offsets of groups that were saved before this time, in milliseconds since the Unix epoch.
+	OffsetsBeforeMs *int64 `protobuf:"varint,13,opt,name=offsets_before_ms,json=offsetsBeforeMs,proto3,oneof" json:"offsets_before_ms,omitempty"`
+	// Only check the restore, and return what it would do.
+	ValidateOnly bool `protobuf:"varint,14,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// The job_id of the previous response. Without it, the call joins the caller's running job for the same request, or
+	// starts one. A broker that does not know the id does the same.
+	JobId         uint64 `protobuf:"varint,15,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreStoredTopicsRequest) Reset() {
+	*x = RestoreStoredTopicsRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreStoredTopicsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreStoredTopicsRequest) ProtoMessage() {}
+
+func (x *RestoreStoredTopicsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreStoredTopicsRequest.ProtoReflect.Descriptor instead.
+func (*RestoreStoredTopicsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *RestoreStoredTopicsRequest) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetExceptTopics() []string {
+	if x != nil {
+		return x.ExceptTopics
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicsRequest) GetReplicationFactor() int32 {
+	if x != nil && x.ReplicationFactor != nil {
+		return *x.ReplicationFactor
+	}
+	return 0
+}
+
+func (x *RestoreStoredTopicsRequest) GetConfigs() map[string]string {
+	if x != nil {
+		return x.Configs
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsRequest) GetWithoutSchemas() bool {
+	if x != nil {
+		return x.WithoutSchemas
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetSkipDeniedGroups() bool {
+	if x != nil {
+		return x.SkipDeniedGroups
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetAllowMissing() bool {
+	if x != nil {
+		return x.AllowMissing
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetAllowExpiry() bool {
+	if x != nil {
+		return x.AllowExpiry
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetNewestOffsets() bool {
+	if x != nil {
+		return x.NewestOffsets
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetOffsetsBeforeMs() int64 {
+	if x != nil && x.OffsetsBeforeMs != nil {
+		return *x.OffsetsBeforeMs
+	}
+	return 0
+}
+
+func (x *RestoreStoredTopicsRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *RestoreStoredTopicsRequest) GetJobId() uint64 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+// The progress or the result of a restore.
+type RestoreStoredTopicsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the job.
+	JobId uint64 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Set while the job runs. The following fields are then empty.
+	Progress *RestoreProgress `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// One entry for each topic, unless the job has failed before its plan was complete. The first entry has the results
+	// of all schemas.
+	Topics []*RestoreStoredTopicResponse `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Why the job was refused, or has stopped. The errors of single groups are in topics.
+	Error *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Warnings that concern all topics, for people.
+	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The things that do not come back, for people.
+	NotRestored   []string `protobuf:"bytes,6,rep,name=not_restored,json=notRestored,proto3" json:"not_restored,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreStoredTopicsResponse) Reset() {
+	*x = RestoreStoredTopicsResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreStoredTopicsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreStoredTopicsResponse) ProtoMessage() {}
+
+func (x *RestoreStoredTopicsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreStoredTopicsResponse.ProtoReflect.Descriptor instead.
+func (*RestoreStoredTopicsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *RestoreStoredTopicsResponse) GetJobId() uint64 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *RestoreStoredTopicsResponse) GetProgress() *RestoreProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsResponse) GetTopics() []*RestoreStoredTopicResponse {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsResponse) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicsResponse) GetNotRestored() []string {
+	if x != nil {
+		return x.NotRestored
+	}
+	return nil
+}
+
+// The current step of a restore.
+type RestoreProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the step, for people.
+	Step string `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	// The number of its items that are done.
+	Done uint64 `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	// The number of its items; 0 if they are not counted.
+	Total         uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreProgress) Reset() {
+	*x = RestoreProgress{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreProgress) ProtoMessage() {}
+
+func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
+func (*RestoreProgress) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *RestoreProgress) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *RestoreProgress) GetDone() uint64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *RestoreProgress) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 // A topic of the object store to restore.
 type RestoreStoredTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3998,24 +4818,21 @@ type RestoreStoredTopicRequest struct {
 	TopicId string `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The name of the new topic. Default: its old name.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
+	// The number of replicas of each partition. Default: as before.
 	ReplicationFactor *int32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
-	// Settings that replace the saved ones. If all records are older than the saved retention.ms, it must be set here.
+	// Settings that replace the saved ones. If records exceed the saved retention.ms or retention.bytes, set it here.
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
 	WithoutSchemas bool `protobuf:"varint,6,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
 	// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
 	SkipDeniedGroups bool `protobuf:"varint,7,opt,name=skip_denied_groups,json=skipDeniedGroups,proto3" json:"skip_denied_groups,omitempty"`
-	// Topics that the caller will restore next, with their old names and the same options. If the caller lacks a
-	// permission for one of them, nothing changes. Only their ids count. At most 1,000.
-	NextTopics    []*StoredTopic `protobuf:"bytes,8,rep,name=next_topics,json=nextTopics,proto3" json:"next_topics,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicRequest) Reset() {
 	*x = RestoreStoredTopicRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[63]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4844,7 @@ func (x *RestoreStoredTopicRequest) String() string {
 func (*RestoreStoredTopicRequest) ProtoMessage() {}
 
 func (x *RestoreStoredTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[63]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4857,7 @@ func (x *RestoreStoredTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreStoredTopicRequest.ProtoReflect.Descriptor instead.
 func (*RestoreStoredTopicRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RestoreStoredTopicRequest) GetClusterId() string {
@@ -4092,13 +4909,6 @@ func (x *RestoreStoredTopicRequest) GetSkipDeniedGroups() bool {
 	return false
 }
 
-func (x *RestoreStoredTopicRequest) GetNextTopics() []*StoredTopic {
-	if x != nil {
-		return x.NextTopics
-	}
-	return nil
-}
-
 // What was restored.
 type RestoreStoredTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4126,13 +4936,25 @@ type RestoreStoredTopicResponse struct {
 	// Up to 20 schema ids that one of the two clusters has, and that the other may have used for a schema that it has
 	// deleted permanently. Records that were written with the deleted schema would decode wrongly.
 	AmbiguousSchemaIds []int32 `protobuf:"varint,10,rep,packed,name=ambiguous_schema_ids,json=ambiguousSchemaIds,proto3" json:"ambiguous_schema_ids,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The source's StoredTopic.cluster_id.
+	ClusterId string `protobuf:"bytes,11,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The source's StoredTopic.topic_id.
+	TopicId string `protobuf:"bytes,12,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// How far the restore has come.
+	State RestoreState `protobuf:"varint,13,opt,name=state,proto3,enum=thalweg.v1.RestoreState" json:"state,omitempty"`
+	// The number of replicas of each partition.
+	ReplicationFactor int32 `protobuf:"varint,14,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
+	// The problems of this topic because of which the job has changed nothing.
+	Refusals []*Error `protobuf:"bytes,15,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// Warnings about this topic, for people.
+	Warnings      []string `protobuf:"bytes,16,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicResponse) Reset() {
 	*x = RestoreStoredTopicResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[64]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4966,7 @@ func (x *RestoreStoredTopicResponse) String() string {
 func (*RestoreStoredTopicResponse) ProtoMessage() {}
 
 func (x *RestoreStoredTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[64]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4979,7 @@ func (x *RestoreStoredTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreStoredTopicResponse.ProtoReflect.Descriptor instead.
 func (*RestoreStoredTopicResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RestoreStoredTopicResponse) GetName() string {
@@ -4230,6 +5052,48 @@ func (x *RestoreStoredTopicResponse) GetAmbiguousSchemaIds() []int32 {
 	return nil
 }
 
+func (x *RestoreStoredTopicResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicResponse) GetTopicId() string {
+	if x != nil {
+		return x.TopicId
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicResponse) GetState() RestoreState {
+	if x != nil {
+		return x.State
+	}
+	return RestoreState_RESTORE_STATE_UNSPECIFIED
+}
+
+func (x *RestoreStoredTopicResponse) GetReplicationFactor() int32 {
+	if x != nil {
+		return x.ReplicationFactor
+	}
+	return 0
+}
+
+func (x *RestoreStoredTopicResponse) GetRefusals() []*Error {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // The restored records of a partition.
 type RestoredPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4244,15 +5108,19 @@ type RestoredPartition struct {
 	KnownEndOffset int64 `protobuf:"varint,4,opt,name=known_end_offset,json=knownEndOffset,proto3" json:"known_end_offset,omitempty"`
 	// When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
 	LastWrittenMs int64 `protobuf:"varint,5,opt,name=last_written_ms,json=lastWrittenMs,proto3" json:"last_written_ms,omitempty"`
-	// The first offsets of up to 100 segments whose objects are missing. Readers stop there.
+	// The first offsets of up to 100 segments whose objects are missing or cannot be read. Readers stop there.
 	MissingSegments []int64 `protobuf:"varint,6,rep,packed,name=missing_segments,json=missingSegments,proto3" json:"missing_segments,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The first offsets of up to 100 lost segments that were skipped in the old cluster.
+	SkippedSegments []int64 `protobuf:"varint,7,rep,packed,name=skipped_segments,json=skippedSegments,proto3" json:"skipped_segments,omitempty"`
+	// The number of offsets from start_offset on whose records exceed the retention, and expire at once.
+	ExpiredOffsetCount uint64 `protobuf:"varint,8,opt,name=expired_offset_count,json=expiredOffsetCount,proto3" json:"expired_offset_count,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RestoredPartition) Reset() {
 	*x = RestoredPartition{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[65]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4264,7 +5132,7 @@ func (x *RestoredPartition) String() string {
 func (*RestoredPartition) ProtoMessage() {}
 
 func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[65]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4277,7 +5145,7 @@ func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
 func (*RestoredPartition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RestoredPartition) GetPartition() int32 {
@@ -4322,22 +5190,40 @@ func (x *RestoredPartition) GetMissingSegments() []int64 {
 	return nil
 }
 
+func (x *RestoredPartition) GetSkippedSegments() []int64 {
+	if x != nil {
+		return x.SkippedSegments
+	}
+	return nil
+}
+
+func (x *RestoredPartition) GetExpiredOffsetCount() uint64 {
+	if x != nil {
+		return x.ExpiredOffsetCount
+	}
+	return 0
+}
+
 // The restored offsets of a group.
 type RestoredGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The group's id.
 	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	// In how many partitions the group was ahead of the restored records. It continues at their end.
+	// In how many partitions the group was ahead of the restored records. It continues at their end, or earlier.
 	PartitionsAhead uint32 `protobuf:"varint,2,opt,name=partitions_ahead,json=partitionsAhead,proto3" json:"partitions_ahead,omitempty"`
-	// Why its offsets were not restored, for example because it has members.
-	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// Why its offsets were not restored.
+	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// The number of offsets that it is known to read again.
+	RepeatedOffsetCount uint64 `protobuf:"varint,4,opt,name=repeated_offset_count,json=repeatedOffsetCount,proto3" json:"repeated_offset_count,omitempty"`
+	// When its restored offsets were saved, in milliseconds since the Unix epoch, if that is known.
+	SavedAtMs     *int64 `protobuf:"varint,5,opt,name=saved_at_ms,json=savedAtMs,proto3,oneof" json:"saved_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoredGroup) Reset() {
 	*x = RestoredGroup{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[66]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4349,7 +5235,7 @@ func (x *RestoredGroup) String() string {
 func (*RestoredGroup) ProtoMessage() {}
 
 func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[66]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4362,7 +5248,7 @@ func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredGroup.ProtoReflect.Descriptor instead.
 func (*RestoredGroup) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RestoredGroup) GetGroupId() string {
@@ -4386,6 +5272,139 @@ func (x *RestoredGroup) GetError() *Error {
 	return nil
 }
 
+func (x *RestoredGroup) GetRepeatedOffsetCount() uint64 {
+	if x != nil {
+		return x.RepeatedOffsetCount
+	}
+	return 0
+}
+
+func (x *RestoredGroup) GetSavedAtMs() int64 {
+	if x != nil && x.SavedAtMs != nil {
+		return *x.SavedAtMs
+	}
+	return 0
+}
+
+// A lost segment in the object store.
+type SkipLostSegmentRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The partition.
+	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Any offset of the segment.
+	Offset        int64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkipLostSegmentRequest) Reset() {
+	*x = SkipLostSegmentRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkipLostSegmentRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkipLostSegmentRequest) ProtoMessage() {}
+
+func (x *SkipLostSegmentRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkipLostSegmentRequest.ProtoReflect.Descriptor instead.
+func (*SkipLostSegmentRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *SkipLostSegmentRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *SkipLostSegmentRequest) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SkipLostSegmentRequest) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// The offsets that were given up.
+type SkipLostSegmentResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first offset.
+	FirstOffset int64 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// The offset after the last one.
+	NextOffset    int64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkipLostSegmentResponse) Reset() {
+	*x = SkipLostSegmentResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkipLostSegmentResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkipLostSegmentResponse) ProtoMessage() {}
+
+func (x *SkipLostSegmentResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkipLostSegmentResponse.ProtoReflect.Descriptor instead.
+func (*SkipLostSegmentResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *SkipLostSegmentResponse) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *SkipLostSegmentResponse) GetNextOffset() int64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
 // Claims this cluster's folder in the object store.
 type ClaimStoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4395,7 +5414,7 @@ type ClaimStoreRequest struct {
 
 func (x *ClaimStoreRequest) Reset() {
 	*x = ClaimStoreRequest{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[67]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +5426,7 @@ func (x *ClaimStoreRequest) String() string {
 func (*ClaimStoreRequest) ProtoMessage() {}
 
 func (x *ClaimStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[67]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +5439,7 @@ func (x *ClaimStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStoreRequest.ProtoReflect.Descriptor instead.
 func (*ClaimStoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 // The folder is claimed.
@@ -4434,7 +5453,7 @@ type ClaimStoreResponse struct {
 
 func (x *ClaimStoreResponse) Reset() {
 	*x = ClaimStoreResponse{}
-	mi := &file_thalweg_v1_admin_proto_msgTypes[68]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +5465,7 @@ func (x *ClaimStoreResponse) String() string {
 func (*ClaimStoreResponse) ProtoMessage() {}
 
 func (x *ClaimStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_admin_proto_msgTypes[68]
+	mi := &file_thalweg_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +5478,7 @@ func (x *ClaimStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimStoreResponse.ProtoReflect.Descriptor instead.
 func (*ClaimStoreResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ClaimStoreResponse) GetOtherUsers() uint32 {
@@ -4504,16 +5523,42 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x05topic\x18\x02 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12'\n" +
 	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12'\n" +
 	"\x0fpartition_count\x18\x04 \x01(\x05R\x0epartitionCount\x12-\n" +
-	"\x12replication_factor\x18\x05 \x01(\x05R\x11replicationFactor\"P\n" +
+	"\x12replication_factor\x18\x05 \x01(\x05R\x11replicationFactor\"f\n" +
 	"\x13DeleteTopicsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12#\n" +
-	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"z\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x14\n" +
+	"\x05purge\x18\x03 \x01(\bR\x05purge\"z\n" +
 	"\x14DeleteTopicsResponse\x127\n" +
 	"\aresults\x18\x01 \x03(\v2\x1d.thalweg.v1.DeleteTopicResultR\aresults\x12)\n" +
 	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"P\n" +
 	"\x11DeleteTopicResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
-	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xc6\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x1a\n" +
+	"\x18ListDeletedTopicsRequest\"M\n" +
+	"\x19ListDeletedTopicsResponse\x120\n" +
+	"\x06topics\x18\x01 \x03(\v2\x18.thalweg.v1.DeletedTopicR\x06topics\"\xd3\x01\n" +
+	"\fDeletedTopic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12'\n" +
+	"\x0fpartition_count\x18\x03 \x01(\x05R\x0epartitionCount\x12'\n" +
+	"\x0flost_partitions\x18\x04 \x03(\x05R\x0elostPartitions\x12\"\n" +
+	"\rdeleted_at_ms\x18\x05 \x01(\x03R\vdeletedAtMs\x12\x1e\n" +
+	"\vpurge_at_ms\x18\x06 \x01(\x03R\tpurgeAtMs\"f\n" +
+	"\x14UndeleteTopicRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12\x1f\n" +
+	"\vaccept_loss\x18\x03 \x01(\bR\n" +
+	"acceptLoss\"\x94\x01\n" +
+	"\x15UndeleteTopicResponse\x12'\n" +
+	"\x05topic\x18\x01 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12'\n" +
+	"\x0flost_partitions\x18\x02 \x03(\x05R\x0elostPartitions\x12)\n" +
+	"\x10metadata_version\x18\x03 \x01(\x04R\x0fmetadataVersion\"I\n" +
+	"\x18PurgeDeletedTopicRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\tR\atopicId\"c\n" +
+	"\x19PurgeDeletedTopicResponse\x12\x1b\n" +
+	"\ttopic_ids\x18\x01 \x03(\tR\btopicIds\x12)\n" +
+	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"\xc6\x01\n" +
 	"\x11ListTopicsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -4733,7 +5778,7 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\"s\n" +
 	"\x18ListStoredTopicsResponse\x12/\n" +
 	"\x06topics\x18\x01 \x03(\v2\x17.thalweg.v1.StoredTopicR\x06topics\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x84\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa3\x02\n" +
 	"\vStoredTopic\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -4744,7 +5789,43 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\vsaved_at_ms\x18\x06 \x01(\x03R\tsavedAtMs\x12\x1f\n" +
 	"\vgroup_count\x18\a \x01(\rR\n" +
 	"groupCount\x12'\n" +
-	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xcf\x03\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12\x1d\n" +
+	"\n" +
+	"is_deleted\x18\t \x01(\bR\tisDeleted\"\xbd\x05\n" +
+	"\x1aRestoreStoredTopicsRequest\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\x12#\n" +
+	"\rexcept_topics\x18\x03 \x03(\tR\fexceptTopics\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x122\n" +
+	"\x12replication_factor\x18\x06 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01\x12M\n" +
+	"\aconfigs\x18\a \x03(\v23.thalweg.v1.RestoreStoredTopicsRequest.ConfigsEntryR\aconfigs\x12'\n" +
+	"\x0fwithout_schemas\x18\b \x01(\bR\x0ewithoutSchemas\x12,\n" +
+	"\x12skip_denied_groups\x18\t \x01(\bR\x10skipDeniedGroups\x12#\n" +
+	"\rallow_missing\x18\n" +
+	" \x01(\bR\fallowMissing\x12!\n" +
+	"\fallow_expiry\x18\v \x01(\bR\vallowExpiry\x12%\n" +
+	"\x0enewest_offsets\x18\f \x01(\bR\rnewestOffsets\x12/\n" +
+	"\x11offsets_before_ms\x18\r \x01(\x03H\x01R\x0foffsetsBeforeMs\x88\x01\x01\x12#\n" +
+	"\rvalidate_only\x18\x0e \x01(\bR\fvalidateOnly\x12\x15\n" +
+	"\x06job_id\x18\x0f \x01(\x04R\x05jobId\x1a:\n" +
+	"\fConfigsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
+	"\x13_replication_factorB\x14\n" +
+	"\x12_offsets_before_ms\"\x95\x02\n" +
+	"\x1bRestoreStoredTopicsResponse\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\x04R\x05jobId\x127\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1b.thalweg.v1.RestoreProgressR\bprogress\x12>\n" +
+	"\x06topics\x18\x03 \x03(\v2&.thalweg.v1.RestoreStoredTopicResponseR\x06topics\x12'\n" +
+	"\x05error\x18\x04 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12!\n" +
+	"\fnot_restored\x18\x06 \x03(\tR\vnotRestored\"O\n" +
+	"\x0fRestoreProgress\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\x04R\x04done\x12\x14\n" +
+	"\x05total\x18\x03 \x01(\x04R\x05total\"\x95\x03\n" +
 	"\x19RestoreStoredTopicRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -4753,13 +5834,11 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01\x12L\n" +
 	"\aconfigs\x18\x05 \x03(\v22.thalweg.v1.RestoreStoredTopicRequest.ConfigsEntryR\aconfigs\x12'\n" +
 	"\x0fwithout_schemas\x18\x06 \x01(\bR\x0ewithoutSchemas\x12,\n" +
-	"\x12skip_denied_groups\x18\a \x01(\bR\x10skipDeniedGroups\x128\n" +
-	"\vnext_topics\x18\b \x03(\v2\x17.thalweg.v1.StoredTopicR\n" +
-	"nextTopics\x1a:\n" +
+	"\x12skip_denied_groups\x18\a \x01(\bR\x10skipDeniedGroups\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
-	"\x13_replication_factor\"\xe1\x03\n" +
+	"\x13_replication_factor\"\xc5\x05\n" +
 	"\x1aRestoreStoredTopicResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\n" +
@@ -4773,7 +5852,14 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x19skipped_registry_settings\x18\b \x01(\tR\x17skippedRegistrySettings\x12.\n" +
 	"\x13skipped_group_count\x18\t \x01(\rR\x11skippedGroupCount\x120\n" +
 	"\x14ambiguous_schema_ids\x18\n" +
-	" \x03(\x05R\x12ambiguousSchemaIds\"\xf0\x01\n" +
+	" \x03(\x05R\x12ambiguousSchemaIds\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\v \x01(\tR\tclusterId\x12\x19\n" +
+	"\btopic_id\x18\f \x01(\tR\atopicId\x12.\n" +
+	"\x05state\x18\r \x01(\x0e2\x18.thalweg.v1.RestoreStateR\x05state\x12-\n" +
+	"\x12replication_factor\x18\x0e \x01(\x05R\x11replicationFactor\x12-\n" +
+	"\brefusals\x18\x0f \x03(\v2\x11.thalweg.v1.ErrorR\brefusals\x12\x1a\n" +
+	"\bwarnings\x18\x10 \x03(\tR\bwarnings\"\xcd\x02\n" +
 	"\x11RestoredPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x03R\vstartOffset\x12\x1d\n" +
@@ -4781,11 +5867,24 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12(\n" +
 	"\x10known_end_offset\x18\x04 \x01(\x03R\x0eknownEndOffset\x12&\n" +
 	"\x0flast_written_ms\x18\x05 \x01(\x03R\rlastWrittenMs\x12)\n" +
-	"\x10missing_segments\x18\x06 \x03(\x03R\x0fmissingSegments\"~\n" +
+	"\x10missing_segments\x18\x06 \x03(\x03R\x0fmissingSegments\x12)\n" +
+	"\x10skipped_segments\x18\a \x03(\x03R\x0fskippedSegments\x120\n" +
+	"\x14expired_offset_count\x18\b \x01(\x04R\x12expiredOffsetCount\"\xe7\x01\n" +
 	"\rRestoredGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12)\n" +
 	"\x10partitions_ahead\x18\x02 \x01(\rR\x0fpartitionsAhead\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x13\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x122\n" +
+	"\x15repeated_offset_count\x18\x04 \x01(\x04R\x13repeatedOffsetCount\x12#\n" +
+	"\vsaved_at_ms\x18\x05 \x01(\x03H\x00R\tsavedAtMs\x88\x01\x01B\x0e\n" +
+	"\f_saved_at_ms\"d\n" +
+	"\x16SkipLostSegmentRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"]\n" +
+	"\x17SkipLostSegmentResponse\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x03R\vfirstOffset\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x03R\n" +
+	"nextOffset\"\x13\n" +
 	"\x11ClaimStoreRequest\"5\n" +
 	"\x12ClaimStoreResponse\x12\x1f\n" +
 	"\vother_users\x18\x01 \x01(\rR\n" +
@@ -4794,10 +5893,19 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x18PROCESS_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCESS_KIND_CONTROLLER\x10\x01\x12\x17\n" +
 	"\x13PROCESS_KIND_BROKER\x10\x02\x12\x1c\n" +
-	"\x18PROCESS_KIND_COORDINATOR\x10\x032\xe0\x10\n" +
+	"\x18PROCESS_KIND_COORDINATOR\x10\x03*\xa5\x01\n" +
+	"\fRestoreState\x12\x1d\n" +
+	"\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15RESTORE_STATE_PLANNED\x10\x01\x12\x1c\n" +
+	"\x18RESTORE_STATE_UNFINISHED\x10\x02\x12\x1a\n" +
+	"\x16RESTORE_STATE_RESTORED\x10\x03\x12!\n" +
+	"\x1dRESTORE_STATE_RESTORED_BEFORE\x10\x042\xbe\x14\n" +
 	"\fAdminService\x12Q\n" +
 	"\fCreateTopics\x12\x1f.thalweg.v1.CreateTopicsRequest\x1a .thalweg.v1.CreateTopicsResponse\x12Q\n" +
-	"\fDeleteTopics\x12\x1f.thalweg.v1.DeleteTopicsRequest\x1a .thalweg.v1.DeleteTopicsResponse\x12K\n" +
+	"\fDeleteTopics\x12\x1f.thalweg.v1.DeleteTopicsRequest\x1a .thalweg.v1.DeleteTopicsResponse\x12`\n" +
+	"\x11ListDeletedTopics\x12$.thalweg.v1.ListDeletedTopicsRequest\x1a%.thalweg.v1.ListDeletedTopicsResponse\x12T\n" +
+	"\rUndeleteTopic\x12 .thalweg.v1.UndeleteTopicRequest\x1a!.thalweg.v1.UndeleteTopicResponse\x12`\n" +
+	"\x11PurgeDeletedTopic\x12$.thalweg.v1.PurgeDeletedTopicRequest\x1a%.thalweg.v1.PurgeDeletedTopicResponse\x12K\n" +
 	"\n" +
 	"ListTopics\x12\x1d.thalweg.v1.ListTopicsRequest\x1a\x1e.thalweg.v1.ListTopicsResponse\x12W\n" +
 	"\x0eDescribeTopics\x12!.thalweg.v1.DescribeTopicsRequest\x1a\".thalweg.v1.DescribeTopicsResponse\x12]\n" +
@@ -4817,9 +5925,11 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x0fRestoreSetAside\x12\".thalweg.v1.RestoreSetAsideRequest\x1a#.thalweg.v1.RestoreSetAsideResponse\x12W\n" +
 	"\x0eDeleteSetAside\x12!.thalweg.v1.DeleteSetAsideRequest\x1a\".thalweg.v1.DeleteSetAsideResponse\x12]\n" +
 	"\x10ListStoredTopics\x12#.thalweg.v1.ListStoredTopicsRequest\x1a$.thalweg.v1.ListStoredTopicsResponse\x12c\n" +
-	"\x12RestoreStoredTopic\x12%.thalweg.v1.RestoreStoredTopicRequest\x1a&.thalweg.v1.RestoreStoredTopicResponse\x12K\n" +
+	"\x12RestoreStoredTopic\x12%.thalweg.v1.RestoreStoredTopicRequest\x1a&.thalweg.v1.RestoreStoredTopicResponse\x12f\n" +
+	"\x13RestoreStoredTopics\x12&.thalweg.v1.RestoreStoredTopicsRequest\x1a'.thalweg.v1.RestoreStoredTopicsResponse\x12K\n" +
 	"\n" +
-	"ClaimStore\x12\x1d.thalweg.v1.ClaimStoreRequest\x1a\x1e.thalweg.v1.ClaimStoreResponse\x12]\n" +
+	"ClaimStore\x12\x1d.thalweg.v1.ClaimStoreRequest\x1a\x1e.thalweg.v1.ClaimStoreResponse\x12Z\n" +
+	"\x0fSkipLostSegment\x12\".thalweg.v1.SkipLostSegmentRequest\x1a#.thalweg.v1.SkipLostSegmentResponse\x12]\n" +
 	"\x10DescribeFeatures\x12#.thalweg.v1.DescribeFeaturesRequest\x1a$.thalweg.v1.DescribeFeaturesResponse\x12Z\n" +
 	"\x0fUpgradeFeatures\x12\".thalweg.v1.UpgradeFeaturesRequest\x1a#.thalweg.v1.UpgradeFeaturesResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
@@ -4836,182 +5946,213 @@ func file_thalweg_v1_admin_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_admin_proto_rawDescData
 }
 
-var file_thalweg_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_thalweg_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_thalweg_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_thalweg_v1_admin_proto_goTypes = []any{
 	(ProcessKind)(0),                      // 0: thalweg.v1.ProcessKind
-	(*CreateTopicsRequest)(nil),           // 1: thalweg.v1.CreateTopicsRequest
-	(*NewTopic)(nil),                      // 2: thalweg.v1.NewTopic
-	(*ReplicaAssignment)(nil),             // 3: thalweg.v1.ReplicaAssignment
-	(*CreateTopicsResponse)(nil),          // 4: thalweg.v1.CreateTopicsResponse
-	(*CreateTopicResult)(nil),             // 5: thalweg.v1.CreateTopicResult
-	(*DeleteTopicsRequest)(nil),           // 6: thalweg.v1.DeleteTopicsRequest
-	(*DeleteTopicsResponse)(nil),          // 7: thalweg.v1.DeleteTopicsResponse
-	(*DeleteTopicResult)(nil),             // 8: thalweg.v1.DeleteTopicResult
-	(*ListTopicsRequest)(nil),             // 9: thalweg.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),            // 10: thalweg.v1.ListTopicsResponse
-	(*TopicListing)(nil),                  // 11: thalweg.v1.TopicListing
-	(*DescribeTopicsRequest)(nil),         // 12: thalweg.v1.DescribeTopicsRequest
-	(*DescribeTopicsResponse)(nil),        // 13: thalweg.v1.DescribeTopicsResponse
-	(*DescribeTopicResult)(nil),           // 14: thalweg.v1.DescribeTopicResult
-	(*Topic)(nil),                         // 15: thalweg.v1.Topic
-	(*Partition)(nil),                     // 16: thalweg.v1.Partition
-	(*CreatePartitionsRequest)(nil),       // 17: thalweg.v1.CreatePartitionsRequest
-	(*CreatePartitionsResponse)(nil),      // 18: thalweg.v1.CreatePartitionsResponse
-	(*DescribeConfigsRequest)(nil),        // 19: thalweg.v1.DescribeConfigsRequest
-	(*DescribeConfigsResponse)(nil),       // 20: thalweg.v1.DescribeConfigsResponse
-	(*ConfigEntry)(nil),                   // 21: thalweg.v1.ConfigEntry
-	(*AlterConfigsRequest)(nil),           // 22: thalweg.v1.AlterConfigsRequest
-	(*AlterConfigsResponse)(nil),          // 23: thalweg.v1.AlterConfigsResponse
-	(*DeleteRecordsRequest)(nil),          // 24: thalweg.v1.DeleteRecordsRequest
-	(*DeleteRecordsPartition)(nil),        // 25: thalweg.v1.DeleteRecordsPartition
-	(*DeleteRecordsResponse)(nil),         // 26: thalweg.v1.DeleteRecordsResponse
-	(*DeleteRecordsResult)(nil),           // 27: thalweg.v1.DeleteRecordsResult
-	(*TopicPartition)(nil),                // 28: thalweg.v1.TopicPartition
-	(*ElectLeadersRequest)(nil),           // 29: thalweg.v1.ElectLeadersRequest
-	(*ElectLeadersResponse)(nil),          // 30: thalweg.v1.ElectLeadersResponse
-	(*ReassignPartitionsRequest)(nil),     // 31: thalweg.v1.ReassignPartitionsRequest
-	(*PartitionReassignment)(nil),         // 32: thalweg.v1.PartitionReassignment
-	(*ReassignPartitionsResponse)(nil),    // 33: thalweg.v1.ReassignPartitionsResponse
-	(*ReassignResult)(nil),                // 34: thalweg.v1.ReassignResult
-	(*ListReassignmentsRequest)(nil),      // 35: thalweg.v1.ListReassignmentsRequest
-	(*ListReassignmentsResponse)(nil),     // 36: thalweg.v1.ListReassignmentsResponse
-	(*Reassignment)(nil),                  // 37: thalweg.v1.Reassignment
-	(*DrainBrokerRequest)(nil),            // 38: thalweg.v1.DrainBrokerRequest
-	(*DrainBrokerResponse)(nil),           // 39: thalweg.v1.DrainBrokerResponse
-	(*UnregisterBrokerRequest)(nil),       // 40: thalweg.v1.UnregisterBrokerRequest
-	(*UnregisterBrokerResponse)(nil),      // 41: thalweg.v1.UnregisterBrokerResponse
-	(*UnregisterCoordinatorRequest)(nil),  // 42: thalweg.v1.UnregisterCoordinatorRequest
-	(*UnregisterCoordinatorResponse)(nil), // 43: thalweg.v1.UnregisterCoordinatorResponse
-	(*AddVoterRequest)(nil),               // 44: thalweg.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),              // 45: thalweg.v1.AddVoterResponse
-	(*RemoveVoterRequest)(nil),            // 46: thalweg.v1.RemoveVoterRequest
-	(*RemoveVoterResponse)(nil),           // 47: thalweg.v1.RemoveVoterResponse
-	(*DescribeFeaturesRequest)(nil),       // 48: thalweg.v1.DescribeFeaturesRequest
-	(*DescribeFeaturesResponse)(nil),      // 49: thalweg.v1.DescribeFeaturesResponse
-	(*FeatureSupport)(nil),                // 50: thalweg.v1.FeatureSupport
-	(*UpgradeFeaturesRequest)(nil),        // 51: thalweg.v1.UpgradeFeaturesRequest
-	(*UpgradeFeaturesResponse)(nil),       // 52: thalweg.v1.UpgradeFeaturesResponse
-	(*ListSetAsideRequest)(nil),           // 53: thalweg.v1.ListSetAsideRequest
-	(*ListSetAsideResponse)(nil),          // 54: thalweg.v1.ListSetAsideResponse
-	(*SetAsideData)(nil),                  // 55: thalweg.v1.SetAsideData
-	(*RestoreSetAsideRequest)(nil),        // 56: thalweg.v1.RestoreSetAsideRequest
-	(*RestoreSetAsideResponse)(nil),       // 57: thalweg.v1.RestoreSetAsideResponse
-	(*RestoreSetAsideResult)(nil),         // 58: thalweg.v1.RestoreSetAsideResult
-	(*DeleteSetAsideRequest)(nil),         // 59: thalweg.v1.DeleteSetAsideRequest
-	(*DeleteSetAsideResponse)(nil),        // 60: thalweg.v1.DeleteSetAsideResponse
-	(*ListStoredTopicsRequest)(nil),       // 61: thalweg.v1.ListStoredTopicsRequest
-	(*ListStoredTopicsResponse)(nil),      // 62: thalweg.v1.ListStoredTopicsResponse
-	(*StoredTopic)(nil),                   // 63: thalweg.v1.StoredTopic
-	(*RestoreStoredTopicRequest)(nil),     // 64: thalweg.v1.RestoreStoredTopicRequest
-	(*RestoreStoredTopicResponse)(nil),    // 65: thalweg.v1.RestoreStoredTopicResponse
-	(*RestoredPartition)(nil),             // 66: thalweg.v1.RestoredPartition
-	(*RestoredGroup)(nil),                 // 67: thalweg.v1.RestoredGroup
-	(*ClaimStoreRequest)(nil),             // 68: thalweg.v1.ClaimStoreRequest
-	(*ClaimStoreResponse)(nil),            // 69: thalweg.v1.ClaimStoreResponse
-	nil,                                   // 70: thalweg.v1.NewTopic.ConfigsEntry
-	nil,                                   // 71: thalweg.v1.Topic.ConfigsEntry
-	nil,                                   // 72: thalweg.v1.AlterConfigsRequest.SetEntry
-	nil,                                   // 73: thalweg.v1.AlterConfigsResponse.ConfigsEntry
-	nil,                                   // 74: thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
-	(*Error)(nil),                         // 75: thalweg.v1.Error
-	(Routing)(0),                          // 76: thalweg.v1.Routing
+	(RestoreState)(0),                     // 1: thalweg.v1.RestoreState
+	(*CreateTopicsRequest)(nil),           // 2: thalweg.v1.CreateTopicsRequest
+	(*NewTopic)(nil),                      // 3: thalweg.v1.NewTopic
+	(*ReplicaAssignment)(nil),             // 4: thalweg.v1.ReplicaAssignment
+	(*CreateTopicsResponse)(nil),          // 5: thalweg.v1.CreateTopicsResponse
+	(*CreateTopicResult)(nil),             // 6: thalweg.v1.CreateTopicResult
+	(*DeleteTopicsRequest)(nil),           // 7: thalweg.v1.DeleteTopicsRequest
+	(*DeleteTopicsResponse)(nil),          // 8: thalweg.v1.DeleteTopicsResponse
+	(*DeleteTopicResult)(nil),             // 9: thalweg.v1.DeleteTopicResult
+	(*ListDeletedTopicsRequest)(nil),      // 10: thalweg.v1.ListDeletedTopicsRequest
+	(*ListDeletedTopicsResponse)(nil),     // 11: thalweg.v1.ListDeletedTopicsResponse
+	(*DeletedTopic)(nil),                  // 12: thalweg.v1.DeletedTopic
+	(*UndeleteTopicRequest)(nil),          // 13: thalweg.v1.UndeleteTopicRequest
+	(*UndeleteTopicResponse)(nil),         // 14: thalweg.v1.UndeleteTopicResponse
+	(*PurgeDeletedTopicRequest)(nil),      // 15: thalweg.v1.PurgeDeletedTopicRequest
+	(*PurgeDeletedTopicResponse)(nil),     // 16: thalweg.v1.PurgeDeletedTopicResponse
+	(*ListTopicsRequest)(nil),             // 17: thalweg.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),            // 18: thalweg.v1.ListTopicsResponse
+	(*TopicListing)(nil),                  // 19: thalweg.v1.TopicListing
+	(*DescribeTopicsRequest)(nil),         // 20: thalweg.v1.DescribeTopicsRequest
+	(*DescribeTopicsResponse)(nil),        // 21: thalweg.v1.DescribeTopicsResponse
+	(*DescribeTopicResult)(nil),           // 22: thalweg.v1.DescribeTopicResult
+	(*Topic)(nil),                         // 23: thalweg.v1.Topic
+	(*Partition)(nil),                     // 24: thalweg.v1.Partition
+	(*CreatePartitionsRequest)(nil),       // 25: thalweg.v1.CreatePartitionsRequest
+	(*CreatePartitionsResponse)(nil),      // 26: thalweg.v1.CreatePartitionsResponse
+	(*DescribeConfigsRequest)(nil),        // 27: thalweg.v1.DescribeConfigsRequest
+	(*DescribeConfigsResponse)(nil),       // 28: thalweg.v1.DescribeConfigsResponse
+	(*ConfigEntry)(nil),                   // 29: thalweg.v1.ConfigEntry
+	(*AlterConfigsRequest)(nil),           // 30: thalweg.v1.AlterConfigsRequest
+	(*AlterConfigsResponse)(nil),          // 31: thalweg.v1.AlterConfigsResponse
+	(*DeleteRecordsRequest)(nil),          // 32: thalweg.v1.DeleteRecordsRequest
+	(*DeleteRecordsPartition)(nil),        // 33: thalweg.v1.DeleteRecordsPartition
+	(*DeleteRecordsResponse)(nil),         // 34: thalweg.v1.DeleteRecordsResponse
+	(*DeleteRecordsResult)(nil),           // 35: thalweg.v1.DeleteRecordsResult
+	(*TopicPartition)(nil),                // 36: thalweg.v1.TopicPartition
+	(*ElectLeadersRequest)(nil),           // 37: thalweg.v1.ElectLeadersRequest
+	(*ElectLeadersResponse)(nil),          // 38: thalweg.v1.ElectLeadersResponse
+	(*ReassignPartitionsRequest)(nil),     // 39: thalweg.v1.ReassignPartitionsRequest
+	(*PartitionReassignment)(nil),         // 40: thalweg.v1.PartitionReassignment
+	(*ReassignPartitionsResponse)(nil),    // 41: thalweg.v1.ReassignPartitionsResponse
+	(*ReassignResult)(nil),                // 42: thalweg.v1.ReassignResult
+	(*ListReassignmentsRequest)(nil),      // 43: thalweg.v1.ListReassignmentsRequest
+	(*ListReassignmentsResponse)(nil),     // 44: thalweg.v1.ListReassignmentsResponse
+	(*Reassignment)(nil),                  // 45: thalweg.v1.Reassignment
+	(*DrainBrokerRequest)(nil),            // 46: thalweg.v1.DrainBrokerRequest
+	(*DrainBrokerResponse)(nil),           // 47: thalweg.v1.DrainBrokerResponse
+	(*UnregisterBrokerRequest)(nil),       // 48: thalweg.v1.UnregisterBrokerRequest
+	(*UnregisterBrokerResponse)(nil),      // 49: thalweg.v1.UnregisterBrokerResponse
+	(*UnregisterCoordinatorRequest)(nil),  // 50: thalweg.v1.UnregisterCoordinatorRequest
+	(*UnregisterCoordinatorResponse)(nil), // 51: thalweg.v1.UnregisterCoordinatorResponse
+	(*AddVoterRequest)(nil),               // 52: thalweg.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),              // 53: thalweg.v1.AddVoterResponse
+	(*RemoveVoterRequest)(nil),            // 54: thalweg.v1.RemoveVoterRequest
+	(*RemoveVoterResponse)(nil),           // 55: thalweg.v1.RemoveVoterResponse
+	(*DescribeFeaturesRequest)(nil),       // 56: thalweg.v1.DescribeFeaturesRequest
+	(*DescribeFeaturesResponse)(nil),      // 57: thalweg.v1.DescribeFeaturesResponse
+	(*FeatureSupport)(nil),                // 58: thalweg.v1.FeatureSupport
+	(*UpgradeFeaturesRequest)(nil),        // 59: thalweg.v1.UpgradeFeaturesRequest
+	(*UpgradeFeaturesResponse)(nil),       // 60: thalweg.v1.UpgradeFeaturesResponse
+	(*ListSetAsideRequest)(nil),           // 61: thalweg.v1.ListSetAsideRequest
+	(*ListSetAsideResponse)(nil),          // 62: thalweg.v1.ListSetAsideResponse
+	(*SetAsideData)(nil),                  // 63: thalweg.v1.SetAsideData
+	(*RestoreSetAsideRequest)(nil),        // 64: thalweg.v1.RestoreSetAsideRequest
+	(*RestoreSetAsideResponse)(nil),       // 65: thalweg.v1.RestoreSetAsideResponse
+	(*RestoreSetAsideResult)(nil),         // 66: thalweg.v1.RestoreSetAsideResult
+	(*DeleteSetAsideRequest)(nil),         // 67: thalweg.v1.DeleteSetAsideRequest
+	(*DeleteSetAsideResponse)(nil),        // 68: thalweg.v1.DeleteSetAsideResponse
+	(*ListStoredTopicsRequest)(nil),       // 69: thalweg.v1.ListStoredTopicsRequest
+	(*ListStoredTopicsResponse)(nil),      // 70: thalweg.v1.ListStoredTopicsResponse
+	(*StoredTopic)(nil),                   // 71: thalweg.v1.StoredTopic
+	(*RestoreStoredTopicsRequest)(nil),    // 72: thalweg.v1.RestoreStoredTopicsRequest
+	(*RestoreStoredTopicsResponse)(nil),   // 73: thalweg.v1.RestoreStoredTopicsResponse
+	(*RestoreProgress)(nil),               // 74: thalweg.v1.RestoreProgress
+	(*RestoreStoredTopicRequest)(nil),     // 75: thalweg.v1.RestoreStoredTopicRequest
+	(*RestoreStoredTopicResponse)(nil),    // 76: thalweg.v1.RestoreStoredTopicResponse
+	(*RestoredPartition)(nil),             // 77: thalweg.v1.RestoredPartition
+	(*RestoredGroup)(nil),                 // 78: thalweg.v1.RestoredGroup
+	(*SkipLostSegmentRequest)(nil),        // 79: thalweg.v1.SkipLostSegmentRequest
+	(*SkipLostSegmentResponse)(nil),       // 80: thalweg.v1.SkipLostSegmentResponse
+	(*ClaimStoreRequest)(nil),             // 81: thalweg.v1.ClaimStoreRequest
+	(*ClaimStoreResponse)(nil),            // 82: thalweg.v1.ClaimStoreResponse
+	nil,                                   // 83: thalweg.v1.NewTopic.ConfigsEntry
+	nil,                                   // 84: thalweg.v1.Topic.ConfigsEntry
+	nil,                                   // 85: thalweg.v1.AlterConfigsRequest.SetEntry
+	nil,                                   // 86: thalweg.v1.AlterConfigsResponse.ConfigsEntry
+	nil,                                   // 87: thalweg.v1.RestoreStoredTopicsRequest.ConfigsEntry
+	nil,                                   // 88: thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
+	(*Error)(nil),                         // 89: thalweg.v1.Error
+	(Routing)(0),                          // 90: thalweg.v1.Routing
 }
 var file_thalweg_v1_admin_proto_depIdxs = []int32{
-	2,  // 0: thalweg.v1.CreateTopicsRequest.topics:type_name -> thalweg.v1.NewTopic
-	70, // 1: thalweg.v1.NewTopic.configs:type_name -> thalweg.v1.NewTopic.ConfigsEntry
-	3,  // 2: thalweg.v1.NewTopic.assignments:type_name -> thalweg.v1.ReplicaAssignment
-	5,  // 3: thalweg.v1.CreateTopicsResponse.results:type_name -> thalweg.v1.CreateTopicResult
-	15, // 4: thalweg.v1.CreateTopicResult.topic:type_name -> thalweg.v1.Topic
-	75, // 5: thalweg.v1.CreateTopicResult.error:type_name -> thalweg.v1.Error
-	8,  // 6: thalweg.v1.DeleteTopicsResponse.results:type_name -> thalweg.v1.DeleteTopicResult
-	75, // 7: thalweg.v1.DeleteTopicResult.error:type_name -> thalweg.v1.Error
-	11, // 8: thalweg.v1.ListTopicsResponse.topics:type_name -> thalweg.v1.TopicListing
-	14, // 9: thalweg.v1.DescribeTopicsResponse.results:type_name -> thalweg.v1.DescribeTopicResult
-	15, // 10: thalweg.v1.DescribeTopicResult.topic:type_name -> thalweg.v1.Topic
-	75, // 11: thalweg.v1.DescribeTopicResult.error:type_name -> thalweg.v1.Error
-	16, // 12: thalweg.v1.Topic.partitions:type_name -> thalweg.v1.Partition
-	71, // 13: thalweg.v1.Topic.configs:type_name -> thalweg.v1.Topic.ConfigsEntry
-	3,  // 14: thalweg.v1.CreatePartitionsRequest.assignments:type_name -> thalweg.v1.ReplicaAssignment
-	15, // 15: thalweg.v1.CreatePartitionsResponse.topic:type_name -> thalweg.v1.Topic
-	21, // 16: thalweg.v1.DescribeConfigsResponse.configs:type_name -> thalweg.v1.ConfigEntry
-	72, // 17: thalweg.v1.AlterConfigsRequest.set:type_name -> thalweg.v1.AlterConfigsRequest.SetEntry
-	73, // 18: thalweg.v1.AlterConfigsResponse.configs:type_name -> thalweg.v1.AlterConfigsResponse.ConfigsEntry
-	25, // 19: thalweg.v1.DeleteRecordsRequest.partitions:type_name -> thalweg.v1.DeleteRecordsPartition
-	76, // 20: thalweg.v1.DeleteRecordsRequest.routing:type_name -> thalweg.v1.Routing
-	27, // 21: thalweg.v1.DeleteRecordsResponse.results:type_name -> thalweg.v1.DeleteRecordsResult
-	75, // 22: thalweg.v1.DeleteRecordsResult.error:type_name -> thalweg.v1.Error
-	28, // 23: thalweg.v1.ElectLeadersRequest.partitions:type_name -> thalweg.v1.TopicPartition
-	28, // 24: thalweg.v1.ElectLeadersResponse.elected:type_name -> thalweg.v1.TopicPartition
-	32, // 25: thalweg.v1.ReassignPartitionsRequest.reassignments:type_name -> thalweg.v1.PartitionReassignment
-	34, // 26: thalweg.v1.ReassignPartitionsResponse.results:type_name -> thalweg.v1.ReassignResult
-	75, // 27: thalweg.v1.ReassignResult.error:type_name -> thalweg.v1.Error
-	37, // 28: thalweg.v1.ListReassignmentsResponse.reassignments:type_name -> thalweg.v1.Reassignment
-	50, // 29: thalweg.v1.DescribeFeaturesResponse.processes:type_name -> thalweg.v1.FeatureSupport
-	0,  // 30: thalweg.v1.FeatureSupport.kind:type_name -> thalweg.v1.ProcessKind
-	55, // 31: thalweg.v1.ListSetAsideResponse.data:type_name -> thalweg.v1.SetAsideData
-	58, // 32: thalweg.v1.RestoreSetAsideResponse.results:type_name -> thalweg.v1.RestoreSetAsideResult
-	75, // 33: thalweg.v1.RestoreSetAsideResult.error:type_name -> thalweg.v1.Error
-	63, // 34: thalweg.v1.ListStoredTopicsResponse.topics:type_name -> thalweg.v1.StoredTopic
-	75, // 35: thalweg.v1.StoredTopic.error:type_name -> thalweg.v1.Error
-	74, // 36: thalweg.v1.RestoreStoredTopicRequest.configs:type_name -> thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
-	63, // 37: thalweg.v1.RestoreStoredTopicRequest.next_topics:type_name -> thalweg.v1.StoredTopic
-	66, // 38: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
-	67, // 39: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
-	75, // 40: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
-	1,  // 41: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
-	6,  // 42: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
-	9,  // 43: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
-	12, // 44: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
-	17, // 45: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
-	19, // 46: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
-	22, // 47: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
-	24, // 48: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
-	29, // 49: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
-	31, // 50: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
-	35, // 51: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
-	38, // 52: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
-	40, // 53: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
-	42, // 54: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
-	44, // 55: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
-	46, // 56: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
-	53, // 57: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
-	56, // 58: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
-	59, // 59: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
-	61, // 60: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
-	64, // 61: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
-	68, // 62: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
-	48, // 63: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
-	51, // 64: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
-	4,  // 65: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
-	7,  // 66: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
-	10, // 67: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
-	13, // 68: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
-	18, // 69: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
-	20, // 70: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
-	23, // 71: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
-	26, // 72: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
-	30, // 73: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
-	33, // 74: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
-	36, // 75: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
-	39, // 76: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
-	41, // 77: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
-	43, // 78: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
-	45, // 79: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
-	47, // 80: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
-	54, // 81: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
-	57, // 82: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
-	60, // 83: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
-	62, // 84: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
-	65, // 85: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
-	69, // 86: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
-	49, // 87: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
-	52, // 88: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
-	65, // [65:89] is the sub-list for method output_type
-	41, // [41:65] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	3,  // 0: thalweg.v1.CreateTopicsRequest.topics:type_name -> thalweg.v1.NewTopic
+	83, // 1: thalweg.v1.NewTopic.configs:type_name -> thalweg.v1.NewTopic.ConfigsEntry
+	4,  // 2: thalweg.v1.NewTopic.assignments:type_name -> thalweg.v1.ReplicaAssignment
+	6,  // 3: thalweg.v1.CreateTopicsResponse.results:type_name -> thalweg.v1.CreateTopicResult
+	23, // 4: thalweg.v1.CreateTopicResult.topic:type_name -> thalweg.v1.Topic
+	89, // 5: thalweg.v1.CreateTopicResult.error:type_name -> thalweg.v1.Error
+	9,  // 6: thalweg.v1.DeleteTopicsResponse.results:type_name -> thalweg.v1.DeleteTopicResult
+	89, // 7: thalweg.v1.DeleteTopicResult.error:type_name -> thalweg.v1.Error
+	12, // 8: thalweg.v1.ListDeletedTopicsResponse.topics:type_name -> thalweg.v1.DeletedTopic
+	23, // 9: thalweg.v1.UndeleteTopicResponse.topic:type_name -> thalweg.v1.Topic
+	19, // 10: thalweg.v1.ListTopicsResponse.topics:type_name -> thalweg.v1.TopicListing
+	22, // 11: thalweg.v1.DescribeTopicsResponse.results:type_name -> thalweg.v1.DescribeTopicResult
+	23, // 12: thalweg.v1.DescribeTopicResult.topic:type_name -> thalweg.v1.Topic
+	89, // 13: thalweg.v1.DescribeTopicResult.error:type_name -> thalweg.v1.Error
+	24, // 14: thalweg.v1.Topic.partitions:type_name -> thalweg.v1.Partition
+	84, // 15: thalweg.v1.Topic.configs:type_name -> thalweg.v1.Topic.ConfigsEntry
+	4,  // 16: thalweg.v1.CreatePartitionsRequest.assignments:type_name -> thalweg.v1.ReplicaAssignment
+	23, // 17: thalweg.v1.CreatePartitionsResponse.topic:type_name -> thalweg.v1.Topic
+	29, // 18: thalweg.v1.DescribeConfigsResponse.configs:type_name -> thalweg.v1.ConfigEntry
+	85, // 19: thalweg.v1.AlterConfigsRequest.set:type_name -> thalweg.v1.AlterConfigsRequest.SetEntry
+	86, // 20: thalweg.v1.AlterConfigsResponse.configs:type_name -> thalweg.v1.AlterConfigsResponse.ConfigsEntry
+	33, // 21: thalweg.v1.DeleteRecordsRequest.partitions:type_name -> thalweg.v1.DeleteRecordsPartition
+	90, // 22: thalweg.v1.DeleteRecordsRequest.routing:type_name -> thalweg.v1.Routing
+	35, // 23: thalweg.v1.DeleteRecordsResponse.results:type_name -> thalweg.v1.DeleteRecordsResult
+	89, // 24: thalweg.v1.DeleteRecordsResult.error:type_name -> thalweg.v1.Error
+	36, // 25: thalweg.v1.ElectLeadersRequest.partitions:type_name -> thalweg.v1.TopicPartition
+	36, // 26: thalweg.v1.ElectLeadersResponse.elected:type_name -> thalweg.v1.TopicPartition
+	40, // 27: thalweg.v1.ReassignPartitionsRequest.reassignments:type_name -> thalweg.v1.PartitionReassignment
+	42, // 28: thalweg.v1.ReassignPartitionsResponse.results:type_name -> thalweg.v1.ReassignResult
+	89, // 29: thalweg.v1.ReassignResult.error:type_name -> thalweg.v1.Error
+	45, // 30: thalweg.v1.ListReassignmentsResponse.reassignments:type_name -> thalweg.v1.Reassignment
+	58, // 31: thalweg.v1.DescribeFeaturesResponse.processes:type_name -> thalweg.v1.FeatureSupport
+	0,  // 32: thalweg.v1.FeatureSupport.kind:type_name -> thalweg.v1.ProcessKind
+	63, // 33: thalweg.v1.ListSetAsideResponse.data:type_name -> thalweg.v1.SetAsideData
+	66, // 34: thalweg.v1.RestoreSetAsideResponse.results:type_name -> thalweg.v1.RestoreSetAsideResult
+	89, // 35: thalweg.v1.RestoreSetAsideResult.error:type_name -> thalweg.v1.Error
+	71, // 36: thalweg.v1.ListStoredTopicsResponse.topics:type_name -> thalweg.v1.StoredTopic
+	89, // 37: thalweg.v1.StoredTopic.error:type_name -> thalweg.v1.Error
+	87, // 38: thalweg.v1.RestoreStoredTopicsRequest.configs:type_name -> thalweg.v1.RestoreStoredTopicsRequest.ConfigsEntry
+	74, // 39: thalweg.v1.RestoreStoredTopicsResponse.progress:type_name -> thalweg.v1.RestoreProgress
+	76, // 40: thalweg.v1.RestoreStoredTopicsResponse.topics:type_name -> thalweg.v1.RestoreStoredTopicResponse
+	89, // 41: thalweg.v1.RestoreStoredTopicsResponse.error:type_name -> thalweg.v1.Error
+	88, // 42: thalweg.v1.RestoreStoredTopicRequest.configs:type_name -> thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
+	77, // 43: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
+	78, // 44: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
+	1,  // 45: thalweg.v1.RestoreStoredTopicResponse.state:type_name -> thalweg.v1.RestoreState
+	89, // 46: thalweg.v1.RestoreStoredTopicResponse.refusals:type_name -> thalweg.v1.Error
+	89, // 47: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
+	2,  // 48: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
+	7,  // 49: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
+	10, // 50: thalweg.v1.AdminService.ListDeletedTopics:input_type -> thalweg.v1.ListDeletedTopicsRequest
+	13, // 51: thalweg.v1.AdminService.UndeleteTopic:input_type -> thalweg.v1.UndeleteTopicRequest
+	15, // 52: thalweg.v1.AdminService.PurgeDeletedTopic:input_type -> thalweg.v1.PurgeDeletedTopicRequest
+	17, // 53: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
+	20, // 54: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
+	25, // 55: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
+	27, // 56: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
+	30, // 57: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
+	32, // 58: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
+	37, // 59: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
+	39, // 60: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
+	43, // 61: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
+	46, // 62: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
+	48, // 63: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
+	50, // 64: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
+	52, // 65: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
+	54, // 66: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
+	61, // 67: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
+	64, // 68: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
+	67, // 69: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
+	69, // 70: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
+	75, // 71: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
+	72, // 72: thalweg.v1.AdminService.RestoreStoredTopics:input_type -> thalweg.v1.RestoreStoredTopicsRequest
+	81, // 73: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
+	79, // 74: thalweg.v1.AdminService.SkipLostSegment:input_type -> thalweg.v1.SkipLostSegmentRequest
+	56, // 75: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
+	59, // 76: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
+	5,  // 77: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
+	8,  // 78: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
+	11, // 79: thalweg.v1.AdminService.ListDeletedTopics:output_type -> thalweg.v1.ListDeletedTopicsResponse
+	14, // 80: thalweg.v1.AdminService.UndeleteTopic:output_type -> thalweg.v1.UndeleteTopicResponse
+	16, // 81: thalweg.v1.AdminService.PurgeDeletedTopic:output_type -> thalweg.v1.PurgeDeletedTopicResponse
+	18, // 82: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
+	21, // 83: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
+	26, // 84: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
+	28, // 85: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
+	31, // 86: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
+	34, // 87: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
+	38, // 88: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
+	41, // 89: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
+	44, // 90: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
+	47, // 91: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
+	49, // 92: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
+	51, // 93: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
+	53, // 94: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
+	55, // 95: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
+	62, // 96: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
+	65, // 97: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
+	68, // 98: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
+	70, // 99: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
+	76, // 100: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
+	73, // 101: thalweg.v1.AdminService.RestoreStoredTopics:output_type -> thalweg.v1.RestoreStoredTopicsResponse
+	82, // 102: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
+	80, // 103: thalweg.v1.AdminService.SkipLostSegment:output_type -> thalweg.v1.SkipLostSegmentResponse
+	57, // 104: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
+	60, // 105: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
+	77, // [77:106] is the sub-list for method output_type
+	48, // [48:77] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_admin_proto_init() }
@@ -5021,15 +6162,17 @@ func file_thalweg_v1_admin_proto_init() {
 	}
 	file_thalweg_v1_common_proto_init()
 	file_thalweg_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
-	file_thalweg_v1_admin_proto_msgTypes[36].OneofWrappers = []any{}
-	file_thalweg_v1_admin_proto_msgTypes[63].OneofWrappers = []any{}
+	file_thalweg_v1_admin_proto_msgTypes[43].OneofWrappers = []any{}
+	file_thalweg_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
+	file_thalweg_v1_admin_proto_msgTypes[73].OneofWrappers = []any{}
+	file_thalweg_v1_admin_proto_msgTypes[76].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_admin_proto_rawDesc), len(file_thalweg_v1_admin_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   74,
+			NumEnums:      2,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,9 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	AdminService_CreateTopics_FullMethodName          = "/thalweg.v1.AdminService/CreateTopics"
 	AdminService_DeleteTopics_FullMethodName          = "/thalweg.v1.AdminService/DeleteTopics"
+	AdminService_ListDeletedTopics_FullMethodName     = "/thalweg.v1.AdminService/ListDeletedTopics"
+	AdminService_UndeleteTopic_FullMethodName         = "/thalweg.v1.AdminService/UndeleteTopic"
+	AdminService_PurgeDeletedTopic_FullMethodName     = "/thalweg.v1.AdminService/PurgeDeletedTopic"
 	AdminService_ListTopics_FullMethodName            = "/thalweg.v1.AdminService/ListTopics"
 	AdminService_DescribeTopics_FullMethodName        = "/thalweg.v1.AdminService/DescribeTopics"
 	AdminService_CreatePartitions_FullMethodName      = "/thalweg.v1.AdminService/CreatePartitions"
@@ -40,7 +43,9 @@ const (
 	AdminService_DeleteSetAside_FullMethodName        = "/thalweg.v1.AdminService/DeleteSetAside"
 	AdminService_ListStoredTopics_FullMethodName      = "/thalweg.v1.AdminService/ListStoredTopics"
 	AdminService_RestoreStoredTopic_FullMethodName    = "/thalweg.v1.AdminService/RestoreStoredTopic"
+	AdminService_RestoreStoredTopics_FullMethodName   = "/thalweg.v1.AdminService/RestoreStoredTopics"
 	AdminService_ClaimStore_FullMethodName            = "/thalweg.v1.AdminService/ClaimStore"
+	AdminService_SkipLostSegment_FullMethodName       = "/thalweg.v1.AdminService/SkipLostSegment"
 	AdminService_DescribeFeatures_FullMethodName      = "/thalweg.v1.AdminService/DescribeFeatures"
 	AdminService_UpgradeFeatures_FullMethodName       = "/thalweg.v1.AdminService/UpgradeFeatures"
 )
@@ -55,9 +60,18 @@ type AdminServiceClient interface {
 	// Creates topics. Answers when this broker knows the new topics.
 	// Errors: ALREADY_EXISTS, INVALID_ARGUMENT with the name of the field.
 	CreateTopics(ctx context.Context, in *CreateTopicsRequest, opts ...grpc.CallOption) (*CreateTopicsResponse, error)
-	// Deletes topics and all their records.
+	// Deletes topics. Their names are free at once. Their data is kept for a grace period, by default a day, in
+	// which UndeleteTopic brings them back.
 	// Errors: NOT_FOUND.
 	DeleteTopics(ctx context.Context, in *DeleteTopicsRequest, opts ...grpc.CallOption) (*DeleteTopicsResponse, error)
+	// Lists the topics that can be undeleted, in the order of their deletion.
+	ListDeletedTopics(ctx context.Context, in *ListDeletedTopicsRequest, opts ...grpc.CallOption) (*ListDeletedTopicsResponse, error)
+	// Brings a deleted topic back, with its id, settings and records, and the offsets of its groups.
+	// Errors: NOT_FOUND, ALREADY_EXISTS if a new topic has the name. Also refused if records are lost.
+	UndeleteTopic(ctx context.Context, in *UndeleteTopicRequest, opts ...grpc.CallOption) (*UndeleteTopicResponse, error)
+	// Ends the grace period of a deleted topic. Brokers then remove its files and objects.
+	// Errors: NOT_FOUND.
+	PurgeDeletedTopic(ctx context.Context, in *PurgeDeletedTopicRequest, opts ...grpc.CallOption) (*PurgeDeletedTopicResponse, error)
 	// Lists topics, ordered by name.
 	ListTopics(ctx context.Context, in *ListTopicsRequest, opts ...grpc.CallOption) (*ListTopicsResponse, error)
 	// Describes topics: partitions, leaders, replicas, ISR, configuration.
@@ -114,14 +128,24 @@ type AdminServiceClient interface {
 	// Lists the topics that the brokers' object store holds, of all clusters that use it.
 	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
 	ListStoredTopics(ctx context.Context, in *ListStoredTopicsRequest, opts ...grpc.CallOption) (*ListStoredTopicsResponse, error)
-	// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
-	// are not copied. Answers when this broker knows the topic.
+	// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
 	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
 	RestoreStoredTopic(ctx context.Context, in *RestoreStoredTopicRequest, opts ...grpc.CallOption) (*RestoreStoredTopicResponse, error)
+	// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
+	// is copied. A job in the broker checks all topics before its first change, and continues if the call ends. The call
+	// waits for up to 5 s: repeat it with job_id while the response has a progress. After any failure, the same request
+	// without job_id does what is left, at any broker.
+	// Errors: PERMISSION_DENIED, RESOURCE_EXHAUSTED if the broker runs 16 jobs. The job's other errors are in the response.
+	RestoreStoredTopics(ctx context.Context, in *RestoreStoredTopicsRequest, opts ...grpc.CallOption) (*RestoreStoredTopicsResponse, error)
 	// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
 	// beside a copy of the cluster, the brokers delete no object until this call.
 	// Errors: UNAVAILABLE.
 	ClaimStore(ctx context.Context, in *ClaimStoreRequest, opts ...grpc.CallOption) (*ClaimStoreResponse, error)
+	// Gives up the records of one segment whose object is damaged or missing in the object store. Readers then
+	// pass its offsets. Fails if the segment is readable, or if the store or a replica may still have it.
+	// Repeating the call succeeds.
+	// Errors: NOT_FOUND, INVALID_ARGUMENT, UNAVAILABLE.
+	SkipLostSegment(ctx context.Context, in *SkipLostSegmentRequest, opts ...grpc.CallOption) (*SkipLostSegmentResponse, error)
 	// Returns the feature level in force, and the levels that each process supports.
 	// Errors: UNAVAILABLE.
 	DescribeFeatures(ctx context.Context, in *DescribeFeaturesRequest, opts ...grpc.CallOption) (*DescribeFeaturesResponse, error)
@@ -153,6 +177,36 @@ func (c *adminServiceClient) DeleteTopics(ctx context.Context, in *DeleteTopicsR
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteTopicsResponse)
 	err := c.cc.Invoke(ctx, AdminService_DeleteTopics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListDeletedTopics(ctx context.Context, in *ListDeletedTopicsRequest, opts ...grpc.CallOption) (*ListDeletedTopicsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDeletedTopicsResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListDeletedTopics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) UndeleteTopic(ctx context.Context, in *UndeleteTopicRequest, opts ...grpc.CallOption) (*UndeleteTopicResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UndeleteTopicResponse)
+	err := c.cc.Invoke(ctx, AdminService_UndeleteTopic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) PurgeDeletedTopic(ctx context.Context, in *PurgeDeletedTopicRequest, opts ...grpc.CallOption) (*PurgeDeletedTopicResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PurgeDeletedTopicResponse)
+	err := c.cc.Invoke(ctx, AdminService_PurgeDeletedTopic_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -349,10 +403,30 @@ func (c *adminServiceClient) RestoreStoredTopic(ctx context.Context, in *Restore
 	return out, nil
 }
 
+func (c *adminServiceClient) RestoreStoredTopics(ctx context.Context, in *RestoreStoredTopicsRequest, opts ...grpc.CallOption) (*RestoreStoredTopicsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreStoredTopicsResponse)
+	err := c.cc.Invoke(ctx, AdminService_RestoreStoredTopics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ClaimStore(ctx context.Context, in *ClaimStoreRequest, opts ...grpc.CallOption) (*ClaimStoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimStoreResponse)
 	err := c.cc.Invoke(ctx, AdminService_ClaimStore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SkipLostSegment(ctx context.Context, in *SkipLostSegmentRequest, opts ...grpc.CallOption) (*SkipLostSegmentResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SkipLostSegmentResponse)
+	err := c.cc.Invoke(ctx, AdminService_SkipLostSegment_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -389,9 +463,18 @@ type AdminServiceServer interface {
 	// Creates topics. Answers when this broker knows the new topics.
 	// Errors: ALREADY_EXISTS, INVALID_ARGUMENT with the name of the field.
 	CreateTopics(context.Context, *CreateTopicsRequest) (*CreateTopicsResponse, error)
-	// Deletes topics and all their records.
+	// Deletes topics. Their names are free at once. Their data is kept for a grace period, by default a day, in
+	// which UndeleteTopic brings them back.
 	// Errors: NOT_FOUND.
 	DeleteTopics(context.Context, *DeleteTopicsRequest) (*DeleteTopicsResponse, error)
+	// Lists the topics that can be undeleted, in the order of their deletion.
+	ListDeletedTopics(context.Context, *ListDeletedTopicsRequest) (*ListDeletedTopicsResponse, error)
+	// Brings a deleted topic back, with its id, settings and records, and the offsets of its groups.
+	// Errors: NOT_FOUND, ALREADY_EXISTS if a new topic has the name. Also refused if records are lost.
+	UndeleteTopic(context.Context, *UndeleteTopicRequest) (*UndeleteTopicResponse, error)
+	// Ends the grace period of a deleted topic. Brokers then remove its files and objects.
+	// Errors: NOT_FOUND.
+	PurgeDeletedTopic(context.Context, *PurgeDeletedTopicRequest) (*PurgeDeletedTopicResponse, error)
 	// Lists topics, ordered by name.
 	ListTopics(context.Context, *ListTopicsRequest) (*ListTopicsResponse, error)
 	// Describes topics: partitions, leaders, replicas, ISR, configuration.
@@ -448,14 +531,24 @@ type AdminServiceServer interface {
 	// Lists the topics that the brokers' object store holds, of all clusters that use it.
 	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
 	ListStoredTopics(context.Context, *ListStoredTopicsRequest) (*ListStoredTopicsResponse, error)
-	// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
-	// are not copied. Answers when this broker knows the topic.
+	// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
 	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
 	RestoreStoredTopic(context.Context, *RestoreStoredTopicRequest) (*RestoreStoredTopicResponse, error)
+	// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
+	// is copied. A job in the broker checks all topics before its first change, and continues if the call ends. The call
+	// waits for up to 5 s: repeat it with job_id while the response has a progress. After any failure, the same request
+	// without job_id does what is left, at any broker.
+	// Errors: PERMISSION_DENIED, RESOURCE_EXHAUSTED if the broker runs 16 jobs. The job's other errors are in the response.
+	RestoreStoredTopics(context.Context, *RestoreStoredTopicsRequest) (*RestoreStoredTopicsResponse, error)
 	// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
 	// beside a copy of the cluster, the brokers delete no object until this call.
 	// Errors: UNAVAILABLE.
 	ClaimStore(context.Context, *ClaimStoreRequest) (*ClaimStoreResponse, error)
+	// Gives up the records of one segment whose object is damaged or missing in the object store. Readers then
+	// pass its offsets. Fails if the segment is readable, or if the store or a replica may still have it.
+	// Repeating the call succeeds.
+	// Errors: NOT_FOUND, INVALID_ARGUMENT, UNAVAILABLE.
+	SkipLostSegment(context.Context, *SkipLostSegmentRequest) (*SkipLostSegmentResponse, error)
 	// Returns the feature level in force, and the levels that each process supports.
 	// Errors: UNAVAILABLE.
 	DescribeFeatures(context.Context, *DescribeFeaturesRequest) (*DescribeFeaturesResponse, error)
@@ -478,6 +571,15 @@ func (UnimplementedAdminServiceServer) CreateTopics(context.Context, *CreateTopi
 }
 func (UnimplementedAdminServiceServer) DeleteTopics(context.Context, *DeleteTopicsRequest) (*DeleteTopicsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTopics not implemented")
+}
+func (UnimplementedAdminServiceServer) ListDeletedTopics(context.Context, *ListDeletedTopicsRequest) (*ListDeletedTopicsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDeletedTopics not implemented")
+}
+func (UnimplementedAdminServiceServer) UndeleteTopic(context.Context, *UndeleteTopicRequest) (*UndeleteTopicResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UndeleteTopic not implemented")
+}
+func (UnimplementedAdminServiceServer) PurgeDeletedTopic(context.Context, *PurgeDeletedTopicRequest) (*PurgeDeletedTopicResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PurgeDeletedTopic not implemented")
 }
 func (UnimplementedAdminServiceServer) ListTopics(context.Context, *ListTopicsRequest) (*ListTopicsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTopics not implemented")
@@ -536,8 +638,14 @@ func (UnimplementedAdminServiceServer) ListStoredTopics(context.Context, *ListSt
 func (UnimplementedAdminServiceServer) RestoreStoredTopic(context.Context, *RestoreStoredTopicRequest) (*RestoreStoredTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RestoreStoredTopic not implemented")
 }
+func (UnimplementedAdminServiceServer) RestoreStoredTopics(context.Context, *RestoreStoredTopicsRequest) (*RestoreStoredTopicsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreStoredTopics not implemented")
+}
 func (UnimplementedAdminServiceServer) ClaimStore(context.Context, *ClaimStoreRequest) (*ClaimStoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClaimStore not implemented")
+}
+func (UnimplementedAdminServiceServer) SkipLostSegment(context.Context, *SkipLostSegmentRequest) (*SkipLostSegmentResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SkipLostSegment not implemented")
 }
 func (UnimplementedAdminServiceServer) DescribeFeatures(context.Context, *DescribeFeaturesRequest) (*DescribeFeaturesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeFeatures not implemented")
@@ -598,6 +706,60 @@ func _AdminService_DeleteTopics_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).DeleteTopics(ctx, req.(*DeleteTopicsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListDeletedTopics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDeletedTopicsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListDeletedTopics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListDeletedTopics_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListDeletedTopics(ctx, req.(*ListDeletedTopicsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_UndeleteTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UndeleteTopicRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).UndeleteTopic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_UndeleteTopic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).UndeleteTopic(ctx, req.(*UndeleteTopicRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_PurgeDeletedTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PurgeDeletedTopicRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).PurgeDeletedTopic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_PurgeDeletedTopic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).PurgeDeletedTopic(ctx, req.(*PurgeDeletedTopicRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -944,6 +1106,24 @@ func _AdminService_RestoreStoredTopic_Handler(srv interface{}, ctx context.Conte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_RestoreStoredTopics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreStoredTopicsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RestoreStoredTopics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RestoreStoredTopics_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RestoreStoredTopics(ctx, req.(*RestoreStoredTopicsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ClaimStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ClaimStoreRequest)
 	if err := dec(in); err != nil {
@@ -958,6 +1138,24 @@ func _AdminService_ClaimStore_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).ClaimStore(ctx, req.(*ClaimStoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SkipLostSegment_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SkipLostSegmentRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SkipLostSegment(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SkipLostSegment_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SkipLostSegment(ctx, req.(*SkipLostSegmentRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1012,6 +1210,18 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTopics",
 			Handler:    _AdminService_DeleteTopics_Handler,
+		},
+		{
+			MethodName: "ListDeletedTopics",
+			Handler:    _AdminService_ListDeletedTopics_Handler,
+		},
+		{
+			MethodName: "UndeleteTopic",
+			Handler:    _AdminService_UndeleteTopic_Handler,
+		},
+		{
+			MethodName: "PurgeDeletedTopic",
+			Handler:    _AdminService_PurgeDeletedTopic_Handler,
 		},
 		{
 			MethodName: "ListTopics",
@@ -1090,8 +1300,16 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AdminService_RestoreStoredTopic_Handler,
 		},
 		{
+			MethodName: "RestoreStoredTopics",
+			Handler:    _AdminService_RestoreStoredTopics_Handler,
+		},
+		{
 			MethodName: "ClaimStore",
 			Handler:    _AdminService_ClaimStore_Handler,
+		},
+		{
+			MethodName: "SkipLostSegment",
+			Handler:    _AdminService_SkipLostSegment_Handler,
 		},
 		{
 			MethodName: "DescribeFeatures",

@@ -570,7 +570,10 @@ type PartitionData struct {
 	LastLeaderEpoch *int32 `protobuf:"varint,11,opt,name=last_leader_epoch,json=lastLeaderEpoch,proto3,oneof" json:"last_leader_epoch,omitempty"`
 	// Records that were deleted before they were read, directly before this data (FetchStream with
 	// ROUTING_ANY_BROKER).
-	Skipped       *SkippedRecords `protobuf:"bytes,12,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped *SkippedRecords `protobuf:"bytes,12,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The gaps between the requested offset and `next_offset` whose records the object store has lost. The data
+	// is valid. Tail, Poll and Subscribe report these gaps in their `skipped` instead.
+	Lost          []*SkippedRecords `protobuf:"bytes,13,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -696,6 +699,13 @@ func (x *PartitionData) GetLastLeaderEpoch() int32 {
 func (x *PartitionData) GetSkipped() *SkippedRecords {
 	if x != nil {
 		return x.Skipped
+	}
+	return nil
+}
+
+func (x *PartitionData) GetLost() []*SkippedRecords {
+	if x != nil {
+		return x.Lost
 	}
 	return nil
 }
@@ -1556,7 +1566,7 @@ type TailResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The partition.
 	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The records. Empty only with `position`.
+	// The records. Empty only with `position`, or if `skipped` names records that the object store has lost.
 	Records []*Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// The offset that the next committed record will get.
 	HighWatermark int64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
@@ -2226,7 +2236,9 @@ type SearchResult struct {
 	// Why the search has stopped at `rest`.
 	Error *Error `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	// With `decode`: one of the records that were left out although they might match, because they do not decode.
-	Undecoded     *UndecodedRecord `protobuf:"bytes,7,opt,name=undecoded,proto3" json:"undecoded,omitempty"`
+	Undecoded *UndecodedRecord `protobuf:"bytes,7,opt,name=undecoded,proto3" json:"undecoded,omitempty"`
+	// The number of searched offsets whose records the object store has lost.
+	LostOffsets   int64 `protobuf:"varint,8,opt,name=lost_offsets,json=lostOffsets,proto3" json:"lost_offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2308,6 +2320,13 @@ func (x *SearchResult) GetUndecoded() *UndecodedRecord {
 		return x.Undecoded
 	}
 	return nil
+}
+
+func (x *SearchResult) GetLostOffsets() int64 {
+	if x != nil {
+		return x.LostOffsets
+	}
+	return 0
 }
 
 // A record that names a schema, and does not decode with it.
@@ -2467,7 +2486,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\rFetchResponse\x129\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x19.thalweg.v1.PartitionDataR\n" +
-	"partitions\"\xff\x03\n" +
+	"partitions\"\xaf\x04\n" +
 	"\rPartitionData\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x1f\n" +
@@ -2482,7 +2501,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x0erecord_batches\x18\n" +
 	" \x01(\fH\x00R\rrecordBatches\x12/\n" +
 	"\x11last_leader_epoch\x18\v \x01(\x05H\x01R\x0flastLeaderEpoch\x88\x01\x01\x124\n" +
-	"\askipped\x18\f \x01(\v2\x1a.thalweg.v1.SkippedRecordsR\askippedB\x06\n" +
+	"\askipped\x18\f \x01(\v2\x1a.thalweg.v1.SkippedRecordsR\askipped\x12.\n" +
+	"\x04lost\x18\r \x03(\v2\x1a.thalweg.v1.SkippedRecordsR\x04lostB\x06\n" +
 	"\x04dataB\x14\n" +
 	"\x12_last_leader_epoch\"\x88\x01\n" +
 	"\x0eSkippedRecords\x12\x14\n" +
@@ -2617,7 +2637,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\v_end_offset\"k\n" +
 	"\x0eSearchResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.SearchResultR\aresults\x12%\n" +
-	"\x0esearched_bytes\x18\x02 \x01(\x04R\rsearchedBytes\"\xfe\x02\n" +
+	"\x0esearched_bytes\x18\x02 \x01(\x04R\rsearchedBytes\"\xa1\x03\n" +
 	"\fSearchResult\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.thalweg.v1.FoundRecordR\arecords\x12+\n" +
 	"\x04rest\x18\x02 \x01(\v2\x17.thalweg.v1.SearchRangeR\x04rest\x12\"\n" +
@@ -2626,7 +2646,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x14reached_timestamp_ms\x18\x04 \x01(\x03H\x01R\x12reachedTimestampMs\x88\x01\x01\x12'\n" +
 	"\x0fdeleted_offsets\x18\x05 \x01(\x03R\x0edeletedOffsets\x12'\n" +
 	"\x05error\x18\x06 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x129\n" +
-	"\tundecoded\x18\a \x01(\v2\x1b.thalweg.v1.UndecodedRecordR\tundecodedB\r\n" +
+	"\tundecoded\x18\a \x01(\v2\x1b.thalweg.v1.UndecodedRecordR\tundecoded\x12!\n" +
+	"\flost_offsets\x18\b \x01(\x03R\vlostOffsetsB\r\n" +
 	"\v_end_offsetB\x17\n" +
 	"\x15_reached_timestamp_ms\"C\n" +
 	"\x0fUndecodedRecord\x12\x16\n" +
@@ -2731,54 +2752,55 @@ var file_thalweg_v1_consumer_proto_depIdxs = []int32{
 	33, // 5: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
 	34, // 6: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
 	8,  // 7: thalweg.v1.PartitionData.skipped:type_name -> thalweg.v1.SkippedRecords
-	10, // 8: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
-	11, // 9: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
-	13, // 10: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
-	15, // 11: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
-	0,  // 12: thalweg.v1.FetchStreamStart.format:type_name -> thalweg.v1.RecordFormat
-	31, // 13: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	32, // 14: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
-	12, // 15: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
-	14, // 16: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
-	7,  // 17: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
-	1,  // 18: thalweg.v1.TailRequest.start:type_name -> thalweg.v1.TailStart
-	31, // 19: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	18, // 20: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.TailPosition
-	30, // 21: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
-	35, // 22: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
-	8,  // 23: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
-	18, // 24: thalweg.v1.TailResponse.position:type_name -> thalweg.v1.TailPosition
-	21, // 25: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
-	31, // 26: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	32, // 27: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
-	2,  // 28: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
-	23, // 29: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
-	33, // 30: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
-	25, // 31: thalweg.v1.SearchRequest.ranges:type_name -> thalweg.v1.SearchRange
-	31, // 32: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	27, // 33: thalweg.v1.SearchResponse.results:type_name -> thalweg.v1.SearchResult
-	29, // 34: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
-	25, // 35: thalweg.v1.SearchResult.rest:type_name -> thalweg.v1.SearchRange
-	33, // 36: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
-	28, // 37: thalweg.v1.SearchResult.undecoded:type_name -> thalweg.v1.UndecodedRecord
-	35, // 38: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
-	3,  // 39: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
-	36, // 40: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
-	4,  // 41: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
-	9,  // 42: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
-	17, // 43: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
-	20, // 44: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
-	24, // 45: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
-	6,  // 46: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
-	16, // 47: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
-	19, // 48: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
-	22, // 49: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
-	26, // 50: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
-	46, // [46:51] is the sub-list for method output_type
-	41, // [41:46] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	8,  // 8: thalweg.v1.PartitionData.lost:type_name -> thalweg.v1.SkippedRecords
+	10, // 9: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
+	11, // 10: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
+	13, // 11: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
+	15, // 12: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
+	0,  // 13: thalweg.v1.FetchStreamStart.format:type_name -> thalweg.v1.RecordFormat
+	31, // 14: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	32, // 15: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
+	12, // 16: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
+	14, // 17: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
+	7,  // 18: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
+	1,  // 19: thalweg.v1.TailRequest.start:type_name -> thalweg.v1.TailStart
+	31, // 20: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	18, // 21: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.TailPosition
+	30, // 22: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
+	35, // 23: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
+	8,  // 24: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
+	18, // 25: thalweg.v1.TailResponse.position:type_name -> thalweg.v1.TailPosition
+	21, // 26: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
+	31, // 27: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	32, // 28: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
+	2,  // 29: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
+	23, // 30: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
+	33, // 31: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
+	25, // 32: thalweg.v1.SearchRequest.ranges:type_name -> thalweg.v1.SearchRange
+	31, // 33: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	27, // 34: thalweg.v1.SearchResponse.results:type_name -> thalweg.v1.SearchResult
+	29, // 35: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
+	25, // 36: thalweg.v1.SearchResult.rest:type_name -> thalweg.v1.SearchRange
+	33, // 37: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
+	28, // 38: thalweg.v1.SearchResult.undecoded:type_name -> thalweg.v1.UndecodedRecord
+	35, // 39: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
+	3,  // 40: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
+	36, // 41: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
+	4,  // 42: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
+	9,  // 43: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
+	17, // 44: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
+	20, // 45: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
+	24, // 46: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
+	6,  // 47: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
+	16, // 48: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
+	19, // 49: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
+	22, // 50: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
+	26, // 51: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
+	47, // [47:52] is the sub-list for method output_type
+	42, // [42:47] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_consumer_proto_init() }

@@ -44,10 +44,11 @@ type QueueServiceClient interface {
 	// the server answers the remaining settlements, gives back the stream's other records without counting their
 	// delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
 	// and settled on another stream.
-	// Errors: INVALID_REQUEST, THROTTLED (too many workers).
+	// Errors: INVALID_REQUEST, THROTTLED (too many workers), STORAGE_ERROR (as for Receive).
 	Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error)
 	// Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
-	// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+	// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back), STORAGE_ERROR (the only
+	// waiting records cannot be read from a disk or the object store).
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
 	// Accepts, releases, rejects or renews locked records. Answers when that is durable.
 	// Errors of single settlements: LOCK_LOST.
@@ -165,10 +166,11 @@ type QueueServiceServer interface {
 	// the server answers the remaining settlements, gives back the stream's other records without counting their
 	// delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
 	// and settled on another stream.
-	// Errors: INVALID_REQUEST, THROTTLED (too many workers).
+	// Errors: INVALID_REQUEST, THROTTLED (too many workers), STORAGE_ERROR (as for Receive).
 	Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error
 	// Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
-	// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+	// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back), STORAGE_ERROR (the only
+	// waiting records cannot be read from a disk or the object store).
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
 	// Accepts, releases, rejects or renews locked records. Answers when that is durable.
 	// Errors of single settlements: LOCK_LOST.

@@ -1606,8 +1606,8 @@ type ConfigureSubjectRequest struct {
 	// Allow the mode IMPORT although there are versions.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
-	// there is no topic to wait for. It has no effect if the topic exists. It needs the same rights as a change
-	// of the registry's settings.
+	// there is no topic to wait for. It also lets a registry that has lost data go on without a saved copy that
+	// cannot be read. It has no effect on a working registry. It needs the same rights as a change of the registry's settings.
 	BeginEmpty    bool `protobuf:"varint,5,opt,name=begin_empty,json=beginEmpty,proto3" json:"begin_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

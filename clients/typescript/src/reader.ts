@@ -144,6 +144,9 @@ export class Reader {
         await this.#recover(position, fromField(data.error));
         continue;
       }
+      for (const gap of data.lost) {
+        this.#connection.log.warn(skipped(this.#topic, data.partition, gap.firstOffset, gap.nextOffset));
+      }
       position.offset = data.nextOffset;
       position.lastLeaderEpoch = data.lastLeaderEpoch ?? position.lastLeaderEpoch;
       // The next answer serves the other partitions first.
@@ -167,6 +170,9 @@ export class Reader {
         this.#add(partition, first);
         return;
       }
+    }
+    if (error.code === "STORAGE_ERROR" && !this.#failingSince.has(partition)) {
+      this.#connection.log.warn(`cannot read ${this.#topic}-${partition}; retrying: ${error.message}`);
     }
     const since = this.#failingSince.get(partition) ?? now();
     this.#failingSince.set(partition, since);

@@ -91,6 +91,8 @@ class Reader:
             if data.HasField("error"):
                 self._recover(position, from_field(data.error))
                 continue
+            for gap in data.lost:
+                self._warn_of_gap(data.partition, gap.first_offset, gap.next_offset)
             records += (one for one in decode(data) if ends is None or one.offset < ends[one.partition])
             position.offset = data.next_offset
             if data.HasField("last_leader_epoch"):
@@ -109,13 +111,18 @@ class Reader:
         if error.code == "OFFSET_OUT_OF_RANGE":
             earliest = self._offsets([index], OFFSET_SPEC_EARLIEST)[index]
             if position.offset < earliest:
-                text = "%s-%d: the offsets %d to %d were deleted before they were read"
-                log.warning(text, self._topic, index, position.offset, earliest - 1)
+                self._warn_of_gap(index, position.offset, earliest)
                 position.offset = earliest
                 position.ClearField("last_leader_epoch")
                 return
+        if error.code == "STORAGE_ERROR" and index not in self._failing_since:
+            log.warning("cannot read %s-%d; retrying: %s", self._topic, index, error)
         if not error.retriable or now() - self._failing_since.setdefault(index, now()) > self._connection.timeout:
             raise error
+
+    def _warn_of_gap(self, index: int, first: int, end: int) -> None:
+        text = "%s-%d: the offsets %d to %d were deleted before they were read"
+        log.warning(text, self._topic, index, first, end - 1)
 
     def _add_new_partitions(self) -> None:
         if self._follows_new_partitions and now() - self._looked_up_at > _METADATA_AGE:

@@ -13,10 +13,23 @@ class ProcessKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROCESS_KIND_CONTROLLER: _ClassVar[ProcessKind]
     PROCESS_KIND_BROKER: _ClassVar[ProcessKind]
     PROCESS_KIND_COORDINATOR: _ClassVar[ProcessKind]
+
+class RestoreState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    RESTORE_STATE_UNSPECIFIED: _ClassVar[RestoreState]
+    RESTORE_STATE_PLANNED: _ClassVar[RestoreState]
+    RESTORE_STATE_UNFINISHED: _ClassVar[RestoreState]
+    RESTORE_STATE_RESTORED: _ClassVar[RestoreState]
+    RESTORE_STATE_RESTORED_BEFORE: _ClassVar[RestoreState]
 PROCESS_KIND_UNSPECIFIED: ProcessKind
 PROCESS_KIND_CONTROLLER: ProcessKind
 PROCESS_KIND_BROKER: ProcessKind
 PROCESS_KIND_COORDINATOR: ProcessKind
+RESTORE_STATE_UNSPECIFIED: RestoreState
+RESTORE_STATE_PLANNED: RestoreState
+RESTORE_STATE_UNFINISHED: RestoreState
+RESTORE_STATE_RESTORED: RestoreState
+RESTORE_STATE_RESTORED_BEFORE: RestoreState
 
 class CreateTopicsRequest(_message.Message):
     __slots__ = ("topics", "validate_only")
@@ -78,12 +91,14 @@ class CreateTopicResult(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topic: _Optional[_Union[Topic, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ...) -> None: ...
 
 class DeleteTopicsRequest(_message.Message):
-    __slots__ = ("names", "validate_only")
+    __slots__ = ("names", "validate_only", "purge")
     NAMES_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    PURGE_FIELD_NUMBER: _ClassVar[int]
     names: _containers.RepeatedScalarFieldContainer[str]
     validate_only: bool
-    def __init__(self, names: _Optional[_Iterable[str]] = ..., validate_only: bool = ...) -> None: ...
+    purge: bool
+    def __init__(self, names: _Optional[_Iterable[str]] = ..., validate_only: bool = ..., purge: bool = ...) -> None: ...
 
 class DeleteTopicsResponse(_message.Message):
     __slots__ = ("results", "metadata_version")
@@ -100,6 +115,68 @@ class DeleteTopicResult(_message.Message):
     name: str
     error: _common_pb2.Error
     def __init__(self, name: _Optional[str] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+
+class ListDeletedTopicsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListDeletedTopicsResponse(_message.Message):
+    __slots__ = ("topics",)
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedCompositeFieldContainer[DeletedTopic]
+    def __init__(self, topics: _Optional[_Iterable[_Union[DeletedTopic, _Mapping]]] = ...) -> None: ...
+
+class DeletedTopic(_message.Message):
+    __slots__ = ("name", "topic_id", "partition_count", "lost_partitions", "deleted_at_ms", "purge_at_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    LOST_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    PURGE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    topic_id: str
+    partition_count: int
+    lost_partitions: _containers.RepeatedScalarFieldContainer[int]
+    deleted_at_ms: int
+    purge_at_ms: int
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., deleted_at_ms: _Optional[int] = ..., purge_at_ms: _Optional[int] = ...) -> None: ...
+
+class UndeleteTopicRequest(_message.Message):
+    __slots__ = ("name", "topic_id", "accept_loss")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_LOSS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    topic_id: str
+    accept_loss: bool
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., accept_loss: bool = ...) -> None: ...
+
+class UndeleteTopicResponse(_message.Message):
+    __slots__ = ("topic", "lost_partitions", "metadata_version")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    LOST_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    topic: Topic
+    lost_partitions: _containers.RepeatedScalarFieldContainer[int]
+    metadata_version: int
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
+
+class PurgeDeletedTopicRequest(_message.Message):
+    __slots__ = ("name", "topic_id")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    topic_id: str
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ...) -> None: ...
+
+class PurgeDeletedTopicResponse(_message.Message):
+    __slots__ = ("topic_ids", "metadata_version")
+    TOPIC_IDS_FIELD_NUMBER: _ClassVar[int]
+    METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    topic_ids: _containers.RepeatedScalarFieldContainer[str]
+    metadata_version: int
+    def __init__(self, topic_ids: _Optional[_Iterable[str]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
 
 class ListTopicsRequest(_message.Message):
     __slots__ = ("page_size", "page_token", "include_internal", "name_contains", "only_unhealthy")
@@ -627,7 +704,7 @@ class ListStoredTopicsResponse(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[_Union[StoredTopic, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class StoredTopic(_message.Message):
-    __slots__ = ("cluster_id", "topic_id", "name", "partition_count", "bytes", "saved_at_ms", "group_count", "error")
+    __slots__ = ("cluster_id", "topic_id", "name", "partition_count", "bytes", "saved_at_ms", "group_count", "error", "is_deleted")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -636,6 +713,7 @@ class StoredTopic(_message.Message):
     SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     GROUP_COUNT_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    IS_DELETED_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     topic_id: str
     name: str
@@ -644,10 +722,78 @@ class StoredTopic(_message.Message):
     saved_at_ms: int
     group_count: int
     error: _common_pb2.Error
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+    is_deleted: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., is_deleted: bool = ...) -> None: ...
+
+class RestoreStoredTopicsRequest(_message.Message):
+    __slots__ = ("topics", "all", "except_topics", "cluster_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups", "allow_missing", "allow_expiry", "newest_offsets", "offsets_before_ms", "validate_only", "job_id")
+    class ConfigsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    ALL_FIELD_NUMBER: _ClassVar[int]
+    EXCEPT_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    CONFIGS_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
+    SKIP_DENIED_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_MISSING_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_EXPIRY_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    all: bool
+    except_topics: _containers.RepeatedScalarFieldContainer[str]
+    cluster_id: str
+    name: str
+    replication_factor: int
+    configs: _containers.ScalarMap[str, str]
+    without_schemas: bool
+    skip_denied_groups: bool
+    allow_missing: bool
+    allow_expiry: bool
+    newest_offsets: bool
+    offsets_before_ms: int
+    validate_only: bool
+    job_id: int
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., all: bool = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ..., allow_missing: bool = ..., allow_expiry: bool = ..., newest_offsets: bool = ..., offsets_before_ms: _Optional[int] = ..., validate_only: bool = ..., job_id: _Optional[int] = ...) -> None: ...
+
+class RestoreStoredTopicsResponse(_message.Message):
+    __slots__ = ("job_id", "progress", "topics", "error", "warnings", "not_restored")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    NOT_RESTORED_FIELD_NUMBER: _ClassVar[int]
+    job_id: int
+    progress: RestoreProgress
+    topics: _containers.RepeatedCompositeFieldContainer[RestoreStoredTopicResponse]
+    error: _common_pb2.Error
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    not_restored: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, job_id: _Optional[int] = ..., progress: _Optional[_Union[RestoreProgress, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[RestoreStoredTopicResponse, _Mapping]]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., not_restored: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class RestoreProgress(_message.Message):
+    __slots__ = ("step", "done", "total")
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
+    step: str
+    done: int
+    total: int
+    def __init__(self, step: _Optional[str] = ..., done: _Optional[int] = ..., total: _Optional[int] = ...) -> None: ...
 
 class RestoreStoredTopicRequest(_message.Message):
-    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups", "next_topics")
+    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -662,7 +808,6 @@ class RestoreStoredTopicRequest(_message.Message):
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     SKIP_DENIED_GROUPS_FIELD_NUMBER: _ClassVar[int]
-    NEXT_TOPICS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     topic_id: str
     name: str
@@ -670,11 +815,10 @@ class RestoreStoredTopicRequest(_message.Message):
     configs: _containers.ScalarMap[str, str]
     without_schemas: bool
     skip_denied_groups: bool
-    next_topics: _containers.RepeatedCompositeFieldContainer[StoredTopic]
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ..., next_topics: _Optional[_Iterable[_Union[StoredTopic, _Mapping]]] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ...) -> None: ...
 
 class RestoreStoredTopicResponse(_message.Message):
-    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count", "ambiguous_schema_ids")
+    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count", "ambiguous_schema_ids", "cluster_id", "topic_id", "state", "replication_factor", "refusals", "warnings")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -685,6 +829,12 @@ class RestoreStoredTopicResponse(_message.Message):
     SKIPPED_REGISTRY_SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_GROUP_COUNT_FIELD_NUMBER: _ClassVar[int]
     AMBIGUOUS_SCHEMA_IDS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     partitions: _containers.RepeatedCompositeFieldContainer[RestoredPartition]
     groups: _containers.RepeatedCompositeFieldContainer[RestoredGroup]
@@ -695,33 +845,65 @@ class RestoreStoredTopicResponse(_message.Message):
     skipped_registry_settings: str
     skipped_group_count: int
     ambiguous_schema_ids: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ..., ambiguous_schema_ids: _Optional[_Iterable[int]] = ...) -> None: ...
+    cluster_id: str
+    topic_id: str
+    state: RestoreState
+    replication_factor: int
+    refusals: _containers.RepeatedCompositeFieldContainer[_common_pb2.Error]
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ..., ambiguous_schema_ids: _Optional[_Iterable[int]] = ..., cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., state: _Optional[_Union[RestoreState, str]] = ..., replication_factor: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[_common_pb2.Error, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RestoredPartition(_message.Message):
-    __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms", "missing_segments")
+    __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms", "missing_segments", "skipped_segments", "expired_offset_count")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     KNOWN_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_WRITTEN_MS_FIELD_NUMBER: _ClassVar[int]
     MISSING_SEGMENTS_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_SEGMENTS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_OFFSET_COUNT_FIELD_NUMBER: _ClassVar[int]
     partition: int
     start_offset: int
     end_offset: int
     known_end_offset: int
     last_written_ms: int
     missing_segments: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_end_offset: _Optional[int] = ..., last_written_ms: _Optional[int] = ..., missing_segments: _Optional[_Iterable[int]] = ...) -> None: ...
+    skipped_segments: _containers.RepeatedScalarFieldContainer[int]
+    expired_offset_count: int
+    def __init__(self, partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_end_offset: _Optional[int] = ..., last_written_ms: _Optional[int] = ..., missing_segments: _Optional[_Iterable[int]] = ..., skipped_segments: _Optional[_Iterable[int]] = ..., expired_offset_count: _Optional[int] = ...) -> None: ...
 
 class RestoredGroup(_message.Message):
-    __slots__ = ("group_id", "partitions_ahead", "error")
+    __slots__ = ("group_id", "partitions_ahead", "error", "repeated_offset_count", "saved_at_ms")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_AHEAD_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    REPEATED_OFFSET_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     partitions_ahead: int
     error: _common_pb2.Error
-    def __init__(self, group_id: _Optional[str] = ..., partitions_ahead: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+    repeated_offset_count: int
+    saved_at_ms: int
+    def __init__(self, group_id: _Optional[str] = ..., partitions_ahead: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., repeated_offset_count: _Optional[int] = ..., saved_at_ms: _Optional[int] = ...) -> None: ...
+
+class SkipLostSegmentRequest(_message.Message):
+    __slots__ = ("topic", "partition", "offset")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class SkipLostSegmentResponse(_message.Message):
+    __slots__ = ("first_offset", "next_offset")
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    first_offset: int
+    next_offset: int
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ...) -> None: ...
 
 class ClaimStoreRequest(_message.Message):
     __slots__ = ()

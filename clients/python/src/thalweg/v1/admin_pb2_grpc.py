@@ -46,6 +46,21 @@ class AdminServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.DeleteTopicsRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_admin__pb2.DeleteTopicsResponse.FromString,
                 _registered_method=True)
+        self.ListDeletedTopics = channel.unary_unary(
+                '/thalweg.v1.AdminService/ListDeletedTopics',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.ListDeletedTopicsRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.ListDeletedTopicsResponse.FromString,
+                _registered_method=True)
+        self.UndeleteTopic = channel.unary_unary(
+                '/thalweg.v1.AdminService/UndeleteTopic',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.UndeleteTopicRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.UndeleteTopicResponse.FromString,
+                _registered_method=True)
+        self.PurgeDeletedTopic = channel.unary_unary(
+                '/thalweg.v1.AdminService/PurgeDeletedTopic',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.PurgeDeletedTopicRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.PurgeDeletedTopicResponse.FromString,
+                _registered_method=True)
         self.ListTopics = channel.unary_unary(
                 '/thalweg.v1.AdminService/ListTopics',
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.ListTopicsRequest.SerializeToString,
@@ -141,10 +156,20 @@ class AdminServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicResponse.FromString,
                 _registered_method=True)
+        self.RestoreStoredTopics = channel.unary_unary(
+                '/thalweg.v1.AdminService/RestoreStoredTopics',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicsRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicsResponse.FromString,
+                _registered_method=True)
         self.ClaimStore = channel.unary_unary(
                 '/thalweg.v1.AdminService/ClaimStore',
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreResponse.FromString,
+                _registered_method=True)
+        self.SkipLostSegment = channel.unary_unary(
+                '/thalweg.v1.AdminService/SkipLostSegment',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.SkipLostSegmentRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.SkipLostSegmentResponse.FromString,
                 _registered_method=True)
         self.DescribeFeatures = channel.unary_unary(
                 '/thalweg.v1.AdminService/DescribeFeatures',
@@ -172,7 +197,31 @@ class AdminServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteTopics(self, request, context):
-        """Deletes topics and all their records.
+        """Deletes topics. Their names are free at once. Their data is kept for a grace period, by default a day, in
+        which UndeleteTopic brings them back.
+        Errors: NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListDeletedTopics(self, request, context):
+        """Lists the topics that can be undeleted, in the order of their deletion.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UndeleteTopic(self, request, context):
+        """Brings a deleted topic back, with its id, settings and records, and the offsets of its groups.
+        Errors: NOT_FOUND, ALREADY_EXISTS if a new topic has the name. Also refused if records are lost.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PurgeDeletedTopic(self, request, context):
+        """Ends the grace period of a deleted topic. Brokers then remove its files and objects.
         Errors: NOT_FOUND.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -326,9 +375,19 @@ class AdminServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RestoreStoredTopic(self, request, context):
-        """Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
-        are not copied. Answers when this broker knows the topic.
+        """Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
         Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreStoredTopics(self, request, context):
+        """Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
+        is copied. A job in the broker checks all topics before its first change, and continues if the call ends. The call
+        waits for up to 5 s: repeat it with job_id while the response has a progress. After any failure, the same request
+        without job_id does what is left, at any broker.
+        Errors: PERMISSION_DENIED, RESOURCE_EXHAUSTED if the broker runs 16 jobs. The job's other errors are in the response.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -338,6 +397,16 @@ class AdminServiceServicer(object):
         """Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
         beside a copy of the cluster, the brokers delete no object until this call.
         Errors: UNAVAILABLE.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SkipLostSegment(self, request, context):
+        """Gives up the records of one segment whose object is damaged or missing in the object store. Readers then
+        pass its offsets. Fails if the segment is readable, or if the store or a replica may still have it.
+        Repeating the call succeeds.
+        Errors: NOT_FOUND, INVALID_ARGUMENT, UNAVAILABLE.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -372,6 +441,21 @@ def add_AdminServiceServicer_to_server(servicer, server):
                     servicer.DeleteTopics,
                     request_deserializer=thalweg_dot_v1_dot_admin__pb2.DeleteTopicsRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_admin__pb2.DeleteTopicsResponse.SerializeToString,
+            ),
+            'ListDeletedTopics': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListDeletedTopics,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.ListDeletedTopicsRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.ListDeletedTopicsResponse.SerializeToString,
+            ),
+            'UndeleteTopic': grpc.unary_unary_rpc_method_handler(
+                    servicer.UndeleteTopic,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.UndeleteTopicRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.UndeleteTopicResponse.SerializeToString,
+            ),
+            'PurgeDeletedTopic': grpc.unary_unary_rpc_method_handler(
+                    servicer.PurgeDeletedTopic,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.PurgeDeletedTopicRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.PurgeDeletedTopicResponse.SerializeToString,
             ),
             'ListTopics': grpc.unary_unary_rpc_method_handler(
                     servicer.ListTopics,
@@ -468,10 +552,20 @@ def add_AdminServiceServicer_to_server(servicer, server):
                     request_deserializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicResponse.SerializeToString,
             ),
+            'RestoreStoredTopics': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreStoredTopics,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicsRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicsResponse.SerializeToString,
+            ),
             'ClaimStore': grpc.unary_unary_rpc_method_handler(
                     servicer.ClaimStore,
                     request_deserializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreResponse.SerializeToString,
+            ),
+            'SkipLostSegment': grpc.unary_unary_rpc_method_handler(
+                    servicer.SkipLostSegment,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.SkipLostSegmentRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.SkipLostSegmentResponse.SerializeToString,
             ),
             'DescribeFeatures': grpc.unary_unary_rpc_method_handler(
                     servicer.DescribeFeatures,
@@ -540,6 +634,87 @@ class AdminService(object):
             '/thalweg.v1.AdminService/DeleteTopics',
             thalweg_dot_v1_dot_admin__pb2.DeleteTopicsRequest.SerializeToString,
             thalweg_dot_v1_dot_admin__pb2.DeleteTopicsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListDeletedTopics(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/ListDeletedTopics',
+            thalweg_dot_v1_dot_admin__pb2.ListDeletedTopicsRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.ListDeletedTopicsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UndeleteTopic(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/UndeleteTopic',
+            thalweg_dot_v1_dot_admin__pb2.UndeleteTopicRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.UndeleteTopicResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PurgeDeletedTopic(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/PurgeDeletedTopic',
+            thalweg_dot_v1_dot_admin__pb2.PurgeDeletedTopicRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.PurgeDeletedTopicResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -1064,6 +1239,33 @@ class AdminService(object):
             _registered_method=True)
 
     @staticmethod
+    def RestoreStoredTopics(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/RestoreStoredTopics',
+            thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicsRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def ClaimStore(request,
             target,
             options=(),
@@ -1080,6 +1282,33 @@ class AdminService(object):
             '/thalweg.v1.AdminService/ClaimStore',
             thalweg_dot_v1_dot_admin__pb2.ClaimStoreRequest.SerializeToString,
             thalweg_dot_v1_dot_admin__pb2.ClaimStoreResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SkipLostSegment(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/SkipLostSegment',
+            thalweg_dot_v1_dot_admin__pb2.SkipLostSegmentRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.SkipLostSegmentResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -107,7 +107,7 @@ class FetchResponse(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionData, _Mapping]]] = ...) -> None: ...
 
 class PartitionData(_message.Message):
-    __slots__ = ("topic", "partition", "next_offset", "high_watermark", "last_stable_offset", "log_start_offset", "tag", "error", "records", "record_batches", "last_leader_epoch", "skipped")
+    __slots__ = ("topic", "partition", "next_offset", "high_watermark", "last_stable_offset", "log_start_offset", "tag", "error", "records", "record_batches", "last_leader_epoch", "skipped", "lost")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,7 @@ class PartitionData(_message.Message):
     RECORD_BATCHES_FIELD_NUMBER: _ClassVar[int]
     LAST_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     next_offset: int
@@ -132,7 +133,8 @@ class PartitionData(_message.Message):
     record_batches: bytes
     last_leader_epoch: int
     skipped: SkippedRecords
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., next_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., tag: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batches: _Optional[bytes] = ..., last_leader_epoch: _Optional[int] = ..., skipped: _Optional[_Union[SkippedRecords, _Mapping]] = ...) -> None: ...
+    lost: _containers.RepeatedCompositeFieldContainer[SkippedRecords]
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., next_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., tag: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batches: _Optional[bytes] = ..., last_leader_epoch: _Optional[int] = ..., skipped: _Optional[_Union[SkippedRecords, _Mapping]] = ..., lost: _Optional[_Iterable[_Union[SkippedRecords, _Mapping]]] = ...) -> None: ...
 
 class SkippedRecords(_message.Message):
     __slots__ = ("topic", "partition", "first_offset", "next_offset")
@@ -380,7 +382,7 @@ class SearchResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[SearchResult, _Mapping]]] = ..., searched_bytes: _Optional[int] = ...) -> None: ...
 
 class SearchResult(_message.Message):
-    __slots__ = ("records", "rest", "end_offset", "reached_timestamp_ms", "deleted_offsets", "error", "undecoded")
+    __slots__ = ("records", "rest", "end_offset", "reached_timestamp_ms", "deleted_offsets", "error", "undecoded", "lost_offsets")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     REST_FIELD_NUMBER: _ClassVar[int]
     END_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -388,6 +390,7 @@ class SearchResult(_message.Message):
     DELETED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     UNDECODED_FIELD_NUMBER: _ClassVar[int]
+    LOST_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[FoundRecord]
     rest: SearchRange
     end_offset: int
@@ -395,7 +398,8 @@ class SearchResult(_message.Message):
     deleted_offsets: int
     error: _common_pb2.Error
     undecoded: UndecodedRecord
-    def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., rest: _Optional[_Union[SearchRange, _Mapping]] = ..., end_offset: _Optional[int] = ..., reached_timestamp_ms: _Optional[int] = ..., deleted_offsets: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., undecoded: _Optional[_Union[UndecodedRecord, _Mapping]] = ...) -> None: ...
+    lost_offsets: int
+    def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., rest: _Optional[_Union[SearchRange, _Mapping]] = ..., end_offset: _Optional[int] = ..., reached_timestamp_ms: _Optional[int] = ..., deleted_offsets: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., undecoded: _Optional[_Union[UndecodedRecord, _Mapping]] = ..., lost_offsets: _Optional[int] = ...) -> None: ...
 
 class UndecodedRecord(_message.Message):
     __slots__ = ("offset", "problem")

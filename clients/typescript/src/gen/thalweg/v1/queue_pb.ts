@@ -1130,7 +1130,7 @@ export const QueueService: GenService<{
    * the server answers the remaining settlements, gives back the stream's other records without counting their
    * delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
    * and settled on another stream.
-   * Errors: INVALID_REQUEST, THROTTLED (too many workers).
+   * Errors: INVALID_REQUEST, THROTTLED (too many workers), STORAGE_ERROR (as for Receive).
    *
    * @generated from rpc thalweg.v1.QueueService.Work
    */
@@ -1141,7 +1141,8 @@ export const QueueService: GenService<{
   },
   /**
    * Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
-   * Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+   * Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back), STORAGE_ERROR (the only
+   * waiting records cannot be read from a disk or the object store).
    *
    * @generated from rpc thalweg.v1.QueueService.Receive
    */

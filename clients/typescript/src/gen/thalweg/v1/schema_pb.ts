@@ -815,8 +815,8 @@ export type ConfigureSubjectRequest = Message<"thalweg.v1.ConfigureSubjectReques
 
   /**
    * After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
-   * there is no topic to wait for. It has no effect if the topic exists. It needs the same rights as a change
-   * of the registry's settings.
+   * there is no topic to wait for. It also lets a registry that has lost data go on without a saved copy that
+   * cannot be read. It has no effect on a working registry. It needs the same rights as a change of the registry's settings.
    *
    * @generated from field: bool begin_empty = 5;
    */
