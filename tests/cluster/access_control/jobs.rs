@@ -7,6 +7,7 @@ mod access;
 mod cluster;
 mod effect;
 mod groups;
+mod lost_objects;
 mod queues;
 mod records;
 mod schemas;
@@ -67,6 +68,7 @@ fn each_row_has_one_job_and_each_job_has_a_row() {
         set_aside::REPLACED,
         store::RESTORES,
         store::CLAIMS,
+        lost_objects::JOBS,
     ];
     let mut jobs = Vec::from_iter(EVERYDAY.into_iter().chain(special).flatten().map(|(name, _)| *name));
     jobs.extend(cluster::OPERATIONS.iter().map(|(name, _)| *name));

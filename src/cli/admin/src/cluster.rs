@@ -2,6 +2,7 @@
 
 mod features;
 mod set_aside;
+mod skip;
 mod store;
 
 use super::broker::{known_json, state};
