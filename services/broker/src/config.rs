@@ -86,6 +86,8 @@ pub struct StoreConfig {
     pub is_default: bool,
     /// The memory for records that are read from it, in bytes.
     pub cache_bytes: usize,
+    /// How many partitions upload at the same time. At least 1.
+    pub uploads: usize,
     /// How often each partition looks for closed segments and expired records. All other work follows a multiple of it.
     pub interval: Duration,
 }
@@ -96,6 +98,7 @@ impl Default for StoreConfig {
             location: None,
             is_default: false,
             cache_bytes: 256 << 20,
+            uploads: 4,
             interval: Duration::from_secs(10),
         }
     }
