@@ -6,7 +6,7 @@
 //! Each is read by itself. A reader needs the index. For committed records it also needs the list of its chunk, which
 //! has all aborted transactions that reach into the chunk. So it never looks at later segments.
 //!
-//! The places of the block tables are at the end of the index. Versions before 0.11 neither write nor read them.
+//! If there are block tables, their places are at the end of the index. Versions before 0.11 ignore them.
 
 use crate::encoding::{Extent, decode_list, encode_list};
 use bytes::{Buf, BufMut, Bytes};
@@ -49,7 +49,9 @@ impl Index {
             chunk.batches.encode(out);
             chunk.aborted.encode(out);
         });
-        self.chunks.iter().for_each(|chunk| chunk.blocks.encode(&mut out));
+        if self.chunks.iter().any(|chunk| chunk.blocks.len > 0) {
+            self.chunks.iter().for_each(|chunk| chunk.blocks.encode(&mut out));
+        }
         out
     }
 

@@ -64,16 +64,15 @@ impl Bundles {
         decode(bytes).ok_or_else(|| TierError::Damaged(id.bundle_key()))
     }
 
-    /// Returns a range of a bundle if it is in memory. Otherwise begins to download it.
+    /// Returns a range of a bundle if it is in memory. Otherwise begins to download it, and protects it until
+    /// it is used.
     pub fn read_ahead(&self, id: &SegmentId, extent: Extent) -> Option<Bytes> {
         if extent.len == 0 {
             return Some(Bytes::new());
         }
         let part = Part::Stored(id.clone(), extent);
         self.cache.read_ahead(&part, || load(&self.store, id.bundle_key(), extent));
-        let bytes = self.cache.peek(&part)?;
-        self.cache.end_protection(&part);
-        Some(bytes)
+        self.cache.peek(&part)
     }
 
     /// The index of a segment.
@@ -93,7 +92,9 @@ impl Bundles {
 
     /// Like [`table`](Self::table), but returns `None` instead of waiting for a download.
     pub fn table_ahead(&self, id: &SegmentId, chunk: &Chunk) -> Option<BlockTable> {
-        Some(self.decode_table(id, chunk, self.read_ahead(id, chunk.blocks)?))
+        let stored = self.read_ahead(id, chunk.blocks)?;
+        self.cache.end_protection(&Part::Stored(id.clone(), chunk.blocks));
+        Some(self.decode_table(id, chunk, stored))
     }
 
     /// Makes the block table of a downloaded chunk, and keeps it.

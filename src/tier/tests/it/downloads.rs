@@ -164,3 +164,21 @@ async fn a_damaged_block_is_noticed_and_a_damaged_table_is_not_needed() {
     topic.read(&tier, manifest, 110..111, 1).await;
     topic.read(&tier, manifest, 10..11, 1).await;
 }
+
+/// Later versions must read these bytes.
+#[tokio::test(start_paused = true)]
+async fn the_format_of_block_tables_stays_the_same() {
+    let topic = Topic::new(1, true).await;
+    let id = &topic.manifests[0].segments()[0].id;
+    let log = topic.source.get(&id.log_key()).await;
+    // The first chunk has 65 records, and each of its blocks up to four.
+    let mut expected = 17_u32.to_be_bytes().to_vec();
+    for end in (4..=64).step_by(4).chain([65]) {
+        let prefix = &log[..log.len() / RECORDS as usize * end];
+        expected.put_i64(end as i64);
+        expected.put_i64(end as i64 - 1);
+        expected.put_u32(prefix.len() as u32);
+        expected.put_u32(crc32c::crc32c(prefix));
+    }
+    assert!(topic.source.get(&id.bundle_key()).await.starts_with(&expected));
+}
