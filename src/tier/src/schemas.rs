@@ -4,8 +4,8 @@ use crate::TierError;
 use crate::encoding::{get_checked, put_checked};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use object_store::ObjectStore;
 use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
 use thalweg_core::{Timestamp, TopicId};
 
 /// Names one copy in the store.
@@ -22,6 +22,28 @@ pub struct SavedCopy {
 
 fn folder(owner: &str) -> Path {
     Path::from_iter([owner, "schemas"])
+}
+
+fn marker(owner: &str) -> Path {
+    Path::from_iter([owner, "has-registry"])
+}
+
+/// Whether the cluster is known to have saved a registry. If it has no copy then, its copies are lost.
+pub async fn was_saved(store: &dyn ObjectStore, owner: &str) -> Result<bool, TierError> {
+    let key = marker(owner);
+    match store.head(&key).await.map_err(|error| TierError::of_store(&key, error)) {
+        Ok(_) => Ok(true),
+        Err(TierError::Missing(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Notes for [`was_saved`] that a copy is written. The note is outside the folder of the copies.
+pub async fn mark_saved(store: &dyn ObjectStore, owner: &str) -> Result<(), TierError> {
+    if was_saved(store, owner).await? {
+        return Ok(());
+    }
+    put_checked(store, &marker(owner), Vec::new()).await
 }
 
 impl SavedCopy {

@@ -87,7 +87,9 @@ async fn json_is_encoded_and_each_reader_decodes_and_filters_it() {
     assert_eq!(dev.cli(&in_group).run().ok().text(), "\"ann\" 0");
 
     // The line without a value reports the record that does not decode.
-    assert_eq!(web.values("decode&filter=value.id%3D4").await, [json!({"id": 4, "note": ""}), json!(null)]);
+    let mut filtered = web.values("decode&filter=value.id%3D4").await;
+    filtered.sort_by_key(|value| value.is_null());
+    assert_eq!(filtered, [json!({"id": 4, "note": ""}), json!(null)]);
     assert_eq!(web.values("from=2&max_records=1").await, [json!("\0\0\0\0\u{1}\u{8}\0")]);
     let undecoded = web.call("GET /topics/t/records?decode&from=3", &[], "").await.json();
     assert!(

@@ -5,7 +5,7 @@ use crate::delays::now_ms;
 use crate::harness::{Cluster, Store, StoreFault, StoreProxy, eventually};
 use crate::schemas::{ORDER, decoded, numbered, register, try_register};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const FIRST_ORDER: &str = "{\"id\":1,\"note\":\"\"}\n";
 
@@ -19,6 +19,11 @@ fn with_order(store: &Store) -> Cluster {
     cluster.cli(&["produce", "t", "--encode"]).input(r#"{"id": 1}"#).run().ok();
     await_empty_disk(cluster.endpoint(1), 0);
     cluster
+}
+
+fn folder_of_copies(store: &Store, cluster: &Cluster) -> PathBuf {
+    let root = Path::new(store.url.strip_prefix("file://").unwrap());
+    root.join(cluster.describe_cluster()["cluster_id"].as_str().unwrap()).join("schemas")
 }
 
 /// Starts the killed broker with an empty disk, and lets it lead again.
@@ -70,7 +75,7 @@ fn the_schemas_reach_the_store_before_their_records_and_return_with_them() {
 fn a_registry_that_has_lost_its_disks_repairs_itself_or_says_why_not() {
     let store = Store::folder();
     let mut cluster = with_order(&store);
-    let cluster_id = cluster.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+    let folder = folder_of_copies(&store, &cluster);
     cluster.broker(1).kill();
     replace_disk(&mut cluster);
     eventually("the registry is served", || {
@@ -81,7 +86,6 @@ fn a_registry_that_has_lost_its_disks_repairs_itself_or_says_why_not() {
     assert_eq!(decoded(cluster.cli(&[]), "t").text(), FIRST_ORDER);
 
     cluster.broker(1).kill();
-    let folder = Path::new(store.url.strip_prefix("file://").unwrap()).join(cluster_id).join("schemas");
     let copies = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let newest = copies.filter(|path| !path.to_string_lossy().contains('#')).max().unwrap();
     let content = fs::read(&newest).unwrap();
@@ -117,5 +121,24 @@ fn an_archived_copy_is_replaced_and_does_not_prevent_a_restore() {
 
     let new = start(&store, 1);
     new.cli(&["cluster", "store", "restore", "t"]).run().ok();
+    assert_eq!(decoded(new.cli(&[]), "t").text(), FIRST_ORDER);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_saves_the_schemas_and_notices_that_all_copies_are_gone() {
+    let store = Store::folder();
+    let old_copies = folder_of_copies(&store, &with_order(&store));
+    let moved = old_copies.with_file_name("moved");
+    fs::rename(&old_copies, &moved).unwrap();
+    let mut new = start(&store, 1);
+    new.cli(&["cluster", "store", "restore", "t"]).run().refused(&["schemas are gone", "--without-schemas"]);
+    assert!(register(new.cli(&[]), "own", &numbered(2)) > 100_000);
+
+    fs::rename(&moved, &old_copies).unwrap();
+    new.cli(&["cluster", "store", "restore", "t"]).run().ok();
+    new.broker(1).kill();
+    replace_disk(&mut new);
+    await_health(&new);
     assert_eq!(decoded(new.cli(&[]), "t").text(), FIRST_ORDER);
 }

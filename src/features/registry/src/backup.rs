@@ -18,7 +18,7 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition};
 use thalweg_schema::{Change, Draft, Registry};
 use thalweg_tier::Key;
-use thalweg_tier::schemas::SavedCopy;
+use thalweg_tier::schemas::{SavedCopy, mark_saved};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
@@ -153,6 +153,8 @@ impl Schemas {
             }
             self.saves.forget_lost_save(&copies);
             self.save_changes(tier).await?;
+            // The note can vanish too.
+            mark_saved(tier.objects(), tier.owner()).await.map_err(storage_error)?;
             if tier.may_delete() {
                 // Unless deletions are remembered, an older copy would bring deleted versions back.
                 let kept = if self.replica.keeps_history() { GENERATIONS } else { 1 };
@@ -168,7 +170,8 @@ impl Schemas {
         })
     }
 
-    async fn save_changes(&self, tier: &BrokerTier) -> Result<(), ApiError> {
+    /// Saves the registry, unless this broker has saved its present state already.
+    pub(crate) async fn save_changes(&self, tier: &BrokerTier) -> Result<(), ApiError> {
         let Some(registry) = self.replica.topic_id() else { return Ok(()) };
         let wanted = self.current().await?.position;
         let _turn = self.saves.turn.acquire().await;
@@ -190,6 +193,7 @@ impl Schemas {
                 stored.map_err(storage_error)?
             }
         };
+        mark_saved(tier.objects(), tier.owner()).await.map_err(storage_error)?;
         *self.saves.last.lock() = Some(LastSave { position, key });
         Ok(())
     }

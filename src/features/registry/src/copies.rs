@@ -9,7 +9,7 @@ use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::SavedSchemas;
 use thalweg_schema::Registry;
-use thalweg_tier::schemas::SavedCopy;
+use thalweg_tier::schemas::{SavedCopy, was_saved};
 use thalweg_tier::{Key, TierError};
 use tonic_prost::prost::Message;
 
@@ -27,14 +27,14 @@ pub struct SavedRegistry {
 }
 
 impl Schemas {
-    /// Loads the copies of the cluster with the id `owner`. `None` if there are none.
+    /// Loads the copies of the cluster with the id `owner`. `None` if it has saved none.
     pub(crate) async fn load_all(
         &self,
         tier: &BrokerTier,
         owner: &str,
     ) -> Result<Option<SavedRegistry>, ApiError> {
         let mut copies = SavedCopy::list(tier.objects(), owner).await.map_err(storage_error)?;
-        let Some(newest) = copies.pop() else { return Ok(None) };
+        let Some(newest) = copies.pop() else { return check_never_saved(tier, owner).await.map(|()| None) };
         let registry = self.load(tier, &newest).await?.map_err(|error| newest_unreadable(&newest, &error))?;
         let mut saved = SavedRegistry { registry, reused_ids: BTreeSet::new(), conflicting_registry: None };
         let mut counts = HashMap::from([(newest.registry, 1)]);
@@ -90,6 +90,15 @@ impl SavedRegistry {
         }
         Ok(self)
     }
+}
+
+/// For a cluster without copies: fails if it has had some.
+pub async fn check_never_saved(tier: &BrokerTier, owner: &str) -> Result<(), ApiError> {
+    if was_saved(tier.objects(), owner).await.map_err(storage_error)? {
+        let message = format!("the cluster has saved schemas, but all objects in {owner}/schemas are gone");
+        return Err(ApiError::new(ErrorCode::StorageError, message));
+    }
+    Ok(())
 }
 
 fn decode(key: &Key, bytes: Bytes) -> Result<Registry, ApiError> {

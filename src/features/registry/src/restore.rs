@@ -1,7 +1,7 @@
 //! Restores the schemas of other clusters, and keeps their ids free until then.
 
 use crate::Schemas;
-use crate::copies::{SavedRegistry, storage_error};
+use crate::copies::{SavedRegistry, check_never_saved, storage_error};
 use crate::replica::Snapshot;
 use crate::rights::SubjectRights;
 use std::collections::BTreeMap;
@@ -64,7 +64,12 @@ impl Schemas {
                 }
                 Ok(change)
             };
-            self.write_in_parts(&self.replica, caller, plan).await
+            let restored = self.write_in_parts(&self.replica, caller, plan).await?;
+            // The restored records are in the store already, so no upload saves their schemas.
+            if !is_dry_run {
+                self.save_changes(tier).await?;
+            }
+            Ok(restored)
         })
     }
 
@@ -106,7 +111,12 @@ impl Schemas {
         let mut last = 0;
         for owner in topics::owners(tier.objects()).await.map_err(storage_error)? {
             let copies = SavedCopy::list(tier.objects(), &owner).await.map_err(storage_error)?;
-            let Some(newest) = copies.last() else { continue };
+            let Some(newest) = copies.last() else {
+                if let Err(error) = check_never_saved(tier, &owner).await {
+                    last = last.max(self.guess_last_id(&error.message));
+                }
+                continue;
+            };
             last = last.max(match self.load(tier, newest).await? {
                 // This registry may have been saved before its first schema.
                 Ok(copy) if copy.highest_id() == 0 && owner == tier.owner() => 0,
