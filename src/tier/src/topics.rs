@@ -28,7 +28,7 @@ pub struct SavedTopic {
     pub ends: Vec<Option<i64>>,
     /// The offset after the last uploaded record of each partition, or 0 without such records. A restore that
     /// finds less knows that objects are lost.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploaded_ends: Vec<i64>,
     /// The size of the uploaded batches.
     pub bytes: u64,

@@ -33,7 +33,7 @@ pub use groups::{GroupArgs, GroupCommand, ResetArgs, StateArg, TopicChoice};
 pub use health::HealthArgs;
 pub use log::{LogArgs, LogCommand};
 pub use profile::{ProfileArgs, ProfileCommand};
-pub use store::StoreCommand;
+pub use store::{StoreCommand, StoreRestoreArgs};
 pub use topics::{TopicArgs, TopicCommand, TrimArgs};
 pub use transactions::{
     AbortArgs, OutcomeArg, ResolveArgs, TransactionArgs, TransactionCommand, TransactionStateArg,

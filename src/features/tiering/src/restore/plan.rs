@@ -103,7 +103,7 @@ impl Restore<'_> {
         }
         if has_groups && !planned.lagging_topics.is_empty() {
             plan.warnings.push(format!(
-                "the object store lacks the last records of {}; groups go back to before these were written \
+                "the object store may lack records of {}; groups go back to before these were written \
                  and repeat their work, also if they use transactions",
                 self.visible_names(&planned.lagging_topics)
             ));

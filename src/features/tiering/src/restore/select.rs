@@ -3,6 +3,7 @@
 use super::lineage::{Origin, is_restored_from};
 use super::{Request, Restore};
 use crate::{api_error, list};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
@@ -167,16 +168,15 @@ impl<'a> Selector<'a> {
 
     /// The cluster that a request for all topics means.
     fn cluster(&self) -> Result<&'a str, ApiError> {
-        let latest = latest_generation(Vec::from_iter(self.candidates));
-        let clusters = BTreeSet::from_iter(latest.into_iter().map(|topic| topic.stored.cluster_id.as_str()));
-        match Vec::from_iter(clusters)[..] {
+        let mut latest = latest_generation(Vec::from_iter(self.candidates));
+        // Keep the topic that each cluster has saved last.
+        latest.sort_by_key(|topic| Reverse(topic.stored.saved_at_ms));
+        let mut clusters = BTreeSet::new();
+        latest.retain(|topic| clusters.insert(topic.stored.cluster_id.clone()));
+        match latest[..] {
             [] => Err(self.not_found("no topics")),
-            [only] => Ok(only),
-            ref several => {
-                let message =
-                    format!("the object store has topics of several clusters: {}", several.join(", "));
-                Err(ApiError::new(ErrorCode::InvalidRequest, message).with_field("cluster_id"))
-            }
+            [only] => Ok(only.stored.cluster_id.as_str()),
+            ref several => Err(ambiguous_cluster(several)),
         }
     }
 
@@ -231,6 +231,17 @@ impl<'a> Selector<'a> {
         }
         ApiError::new(ErrorCode::UnknownTopic, message).with_field("topics")
     }
+}
+
+/// `examples` has one topic of each cluster.
+fn ambiguous_cluster(examples: &[&Candidate]) -> ApiError {
+    let clusters =
+        examples.iter().map(|topic| format!("{} (topic {:?})", topic.stored.cluster_id, topic.stored.name));
+    let message = format!(
+        "several clusters have topics that no other one continues, the latest first: {}",
+        Vec::from_iter(clusters).join(", ")
+    );
+    ApiError::new(ErrorCode::InvalidRequest, message).with_field("cluster_id")
 }
 
 fn ambiguous_name(name: &str, count: usize) -> ApiError {
