@@ -76,7 +76,11 @@ impl Users {
         }
         let image = self.local.engine.metadata.snapshot();
         let mut references = Vec::new();
-        if image.authorizer().denies_a_subject(&admin) {
+        // A leaked credential must be revocable while the registry is down.
+        let only_revokes = changes
+            .iter()
+            .all(|change| matches!(change, AccessChange::RemoveToken(_) | AccessChange::RemoveUser(_)));
+        if !only_revokes && image.authorizer().denies_a_subject(&admin) {
             references = self.schemas.denied_references(caller).await?;
         }
         let checked = image

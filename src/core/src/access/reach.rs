@@ -146,6 +146,10 @@ impl Authorizer<'_> {
             AccessChange::AddRule(rule) if !rule.deny => Some(&rule.principal),
             AccessChange::RemoveRule(rule) if rule.deny => Some(&rule.principal),
             AccessChange::AddMember(member) => Some(&member.principal),
+            AccessChange::RemoveMember(member) => {
+                let mut rules = self.access.rules().of(member.role.as_str());
+                rules.any(|rule| rule.deny).then_some(&member.principal)
+            }
             _ => None,
         }));
         let mut recipients =
