@@ -466,6 +466,29 @@ pub struct ReportDataRequest {
     /// A part of the saved access data. Such a request has no other data, and does not replace the last report.
     #[prost(message, optional, tag = "7")]
     pub access_part: ::core::option::Option<AccessPart>,
+    /// Set if the broker lacks partitions of deleted topics, although the metadata counts on its copies.
+    #[prost(message, optional, tag = "8")]
+    pub lost_copies: ::core::option::Option<LostCopies>,
+}
+/// The partitions of deleted topics that a broker no longer has.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LostCopies {
+    /// The version of the metadata with which the broker has compared its disks.
+    #[prost(uint64, tag = "1")]
+    pub metadata_version: u64,
+    /// The topics.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<LostTopicCopies>,
+}
+/// The partitions of one deleted topic that a broker no longer has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostTopicCopies {
+    /// The topic's id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partitions.
+    #[prost(int32, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<i32>,
 }
 /// A broker's report for the restore of access data: users, tokens, rules, roles and quotas.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2373,6 +2396,9 @@ pub struct QueueReply {
     /// To retry_dead: the number of records.
     #[prost(int64, tag = "10")]
     pub retried: i64,
+    /// To lock: if no record is locked and the scan of a partition fails with STORAGE_ERROR, that error's message.
+    #[prost(string, tag = "11")]
+    pub storage_error: ::prost::alloc::string::String,
 }
 /// The locked records of one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2753,6 +2779,9 @@ pub struct SchemaLogReply {
     /// Whether more records follow.
     #[prost(bool, tag = "4")]
     pub has_more: bool,
+    /// The last metadata version at which the log may have lost records, or 0. Not set with `is_written`.
+    #[prost(uint64, tag = "5")]
+    pub lost_at: u64,
 }
 /// A state of the registry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3372,7 +3401,7 @@ pub struct GroupCall {
     /// The call.
     #[prost(
         oneof = "group_call::Call",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
     )]
     pub call: ::core::option::Option<group_call::Call>,
 }
@@ -3444,7 +3473,23 @@ pub mod group_call {
         /// A call to the owner of __schemas.
         #[prost(message, tag = "32")]
         SchemaLog(super::SchemaLogCall),
+        /// Gives a group its offsets from the object store. The reply is that of commit_offsets.
+        #[prost(message, tag = "33")]
+        RestoreOffsets(super::RestoreOffsets),
     }
+}
+/// Saved offsets of a group. The coordinator commits those for which the group waits, and ignores the others.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreOffsets {
+    /// The group's id. The group may have members.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The offsets.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<super::super::v1::OffsetToCommit>,
+    /// The version of the broker's metadata. A coordinator with older metadata lets the broker retry.
+    #[prost(uint64, tag = "3")]
+    pub metadata_version: u64,
 }
 /// Cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3320,8 +3320,8 @@ pub struct ConfigureSubjectRequest {
     #[prost(bool, tag = "4")]
     pub force: bool,
     /// After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
-    /// there is no topic to wait for. It has no effect if the topic exists. It needs the same rights as a change
-    /// of the registry's settings.
+    /// there is no topic to wait for. It also lets a registry that has lost data go on without a saved copy that
+    /// cannot be read. It has no effect on a working registry. It needs the same rights as a change of the registry's settings.
     #[prost(bool, tag = "5")]
     pub begin_empty: bool,
 }
@@ -4296,6 +4296,10 @@ pub struct PartitionData {
     /// ROUTING_ANY_BROKER).
     #[prost(message, optional, tag = "12")]
     pub skipped: ::core::option::Option<SkippedRecords>,
+    /// The gaps between the requested offset and `next_offset` whose records the object store has lost. The data
+    /// is valid. Tail, Poll and Subscribe report these gaps in their `skipped` instead.
+    #[prost(message, repeated, tag = "13")]
+    pub lost: ::prost::alloc::vec::Vec<SkippedRecords>,
     /// The data.
     #[prost(oneof = "partition_data::Data", tags = "9, 10")]
     pub data: ::core::option::Option<partition_data::Data>,
@@ -4505,7 +4509,7 @@ pub struct TailResponse {
     /// The partition.
     #[prost(int32, tag = "1")]
     pub partition: i32,
-    /// The records. Empty only with `position`.
+    /// The records. Empty only with `position`, or if `skipped` names records that the object store has lost.
     #[prost(message, repeated, tag = "2")]
     pub records: ::prost::alloc::vec::Vec<Record>,
     /// The offset that the next committed record will get.
@@ -4678,6 +4682,9 @@ pub struct SearchResult {
     /// With `decode`: one of the records that were left out although they might match, because they do not decode.
     #[prost(message, optional, tag = "7")]
     pub undecoded: ::core::option::Option<UndecodedRecord>,
+    /// The number of searched offsets whose records the object store has lost.
+    #[prost(int64, tag = "8")]
+    pub lost_offsets: i64,
 }
 /// A record that names a schema, and does not decode with it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5452,6 +5459,9 @@ pub struct DeleteTopicsRequest {
     /// Only check the request; delete nothing.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
+    /// Remove the data without a grace period. This cannot be undone.
+    #[prost(bool, tag = "3")]
+    pub purge: bool,
 }
 /// The deleted topics, in the order of the request.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5472,6 +5482,84 @@ pub struct DeleteTopicResult {
     /// Why it was not deleted.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
+}
+/// Asks for the deleted topics.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeletedTopicsRequest {}
+/// The topics that can be undeleted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeletedTopicsResponse {
+    /// At most 10,000 topics. Several can have the same name.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<DeletedTopic>,
+}
+/// A deleted topic in its grace period.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletedTopic {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic's id.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The number of partitions.
+    #[prost(int32, tag = "3")]
+    pub partition_count: i32,
+    /// The partitions of which no broker has a complete copy, because disks have filled up or were lost.
+    #[prost(int32, repeated, tag = "4")]
+    pub lost_partitions: ::prost::alloc::vec::Vec<i32>,
+    /// The time of the deletion, in milliseconds since 1970.
+    #[prost(int64, tag = "5")]
+    pub deleted_at_ms: i64,
+    /// The latest end of the grace period, in milliseconds since 1970.
+    #[prost(int64, tag = "6")]
+    pub purge_at_ms: i64,
+}
+/// A topic to undelete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UndeleteTopicRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic's id. Required if several deleted topics have the name. With it, the request is idempotent.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Also undelete a topic with lost partitions. They get what other replicas and the object store have.
+    #[prost(bool, tag = "3")]
+    pub accept_loss: bool,
+}
+/// The undeleted topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UndeleteTopicResponse {
+    /// The topic. Partitions whose replicas are down have no leader yet.
+    #[prost(message, optional, tag = "1")]
+    pub topic: ::core::option::Option<Topic>,
+    /// The partitions that may have lost records.
+    #[prost(int32, repeated, tag = "2")]
+    pub lost_partitions: ::prost::alloc::vec::Vec<i32>,
+    /// The version of the metadata that holds the change.
+    #[prost(uint64, tag = "3")]
+    pub metadata_version: u64,
+}
+/// Deleted topics to purge. An existing topic with the same name is not affected.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeDeletedTopicRequest {
+    /// The name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The id of one topic; empty: all deleted topics with the name.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+}
+/// The purged topics.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeDeletedTopicResponse {
+    /// Their ids.
+    #[prost(string, repeated, tag = "1")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The version of the metadata that holds the change.
+    #[prost(uint64, tag = "2")]
+    pub metadata_version: u64,
 }
 /// Selects a page of topics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6166,6 +6254,98 @@ pub struct StoredTopic {
     /// Why its description cannot be read.
     #[prost(message, optional, tag = "8")]
     pub error: ::core::option::Option<Error>,
+    /// Whether its cluster has deleted it, and keeps its objects only for the grace period.
+    #[prost(bool, tag = "9")]
+    pub is_deleted: bool,
+}
+/// Topics of the object store to restore.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreStoredTopicsRequest {
+    /// The names or ids of up to 1,000 topics. A name means the latest generation of a topic that was restored before.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In place of topics: all topics of one cluster, without the deleted ones.
+    #[prost(bool, tag = "2")]
+    pub all: bool,
+    /// The names or ids of up to 1,000 topics that all leaves out.
+    #[prost(string, repeated, tag = "3")]
+    pub except_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See StoredTopic.cluster_id. It is needed if the request fits several clusters.
+    #[prost(string, tag = "4")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The new name of a single topic. Default: its old name.
+    #[prost(string, tag = "5")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of replicas of each partition. Default: as before.
+    #[prost(int32, optional, tag = "6")]
+    pub replication_factor: ::core::option::Option<i32>,
+    /// Settings that replace the saved ones.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub configs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
+    #[prost(bool, tag = "8")]
+    pub without_schemas: bool,
+    /// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
+    #[prost(bool, tag = "9")]
+    pub skip_denied_groups: bool,
+    /// Restore a topic although some of its objects cannot be read.
+    #[prost(bool, tag = "10")]
+    pub allow_missing: bool,
+    /// Restore a topic although records exceed its saved retention.ms or retention.bytes.
+    #[prost(bool, tag = "11")]
+    pub allow_expiry: bool,
+    /// Take the last saved offsets of groups, even if the store lacks records that the groups had written by then.
+    #[prost(bool, tag = "12")]
+    pub newest_offsets: bool,
+    /// Take offsets of groups that were saved before this time, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "13")]
+    pub offsets_before_ms: ::core::option::Option<i64>,
+    /// Only check the restore, and return what it would do.
+    #[prost(bool, tag = "14")]
+    pub validate_only: bool,
+    /// The job_id of the previous response. Without it, the call joins the caller's running job for the same request, or
+    /// starts one. A broker that does not know the id does the same.
+    #[prost(uint64, tag = "15")]
+    pub job_id: u64,
+}
+/// The progress or the result of a restore.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreStoredTopicsResponse {
+    /// The id of the job.
+    #[prost(uint64, tag = "1")]
+    pub job_id: u64,
+    /// Set while the job runs. The following fields are then empty.
+    #[prost(message, optional, tag = "2")]
+    pub progress: ::core::option::Option<RestoreProgress>,
+    /// One entry for each topic, unless the job has failed before its plan was complete. The first entry has the results
+    /// of all schemas.
+    #[prost(message, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<RestoreStoredTopicResponse>,
+    /// Why the job was refused, or has stopped. The errors of single groups are in topics.
+    #[prost(message, optional, tag = "4")]
+    pub error: ::core::option::Option<Error>,
+    /// Warnings that concern all topics, for people.
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The things that do not come back, for people.
+    #[prost(string, repeated, tag = "6")]
+    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The current step of a restore.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreProgress {
+    /// The name of the step, for people.
+    #[prost(string, tag = "1")]
+    pub step: ::prost::alloc::string::String,
+    /// The number of its items that are done.
+    #[prost(uint64, tag = "2")]
+    pub done: u64,
+    /// The number of its items; 0 if they are not counted.
+    #[prost(uint64, tag = "3")]
+    pub total: u64,
 }
 /// A topic of the object store to restore.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6179,10 +6359,10 @@ pub struct RestoreStoredTopicRequest {
     /// The name of the new topic. Default: its old name.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
-    /// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
+    /// The number of replicas of each partition. Default: as before.
     #[prost(int32, optional, tag = "4")]
     pub replication_factor: ::core::option::Option<i32>,
-    /// Settings that replace the saved ones. If all records are older than the saved retention.ms, it must be set here.
+    /// Settings that replace the saved ones. If records exceed the saved retention.ms or retention.bytes, set it here.
     #[prost(btree_map = "string, string", tag = "5")]
     pub configs: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -6194,10 +6374,6 @@ pub struct RestoreStoredTopicRequest {
     /// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
     #[prost(bool, tag = "7")]
     pub skip_denied_groups: bool,
-    /// Topics that the caller will restore next, with their old names and the same options. If the caller lacks a
-    /// permission for one of them, nothing changes. Only their ids count. At most 1,000.
-    #[prost(message, repeated, tag = "8")]
-    pub next_topics: ::prost::alloc::vec::Vec<StoredTopic>,
 }
 /// What was restored.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6236,6 +6412,24 @@ pub struct RestoreStoredTopicResponse {
     /// deleted permanently. Records that were written with the deleted schema would decode wrongly.
     #[prost(int32, repeated, tag = "10")]
     pub ambiguous_schema_ids: ::prost::alloc::vec::Vec<i32>,
+    /// The source's StoredTopic.cluster_id.
+    #[prost(string, tag = "11")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The source's StoredTopic.topic_id.
+    #[prost(string, tag = "12")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// How far the restore has come.
+    #[prost(enumeration = "RestoreState", tag = "13")]
+    pub state: i32,
+    /// The number of replicas of each partition.
+    #[prost(int32, tag = "14")]
+    pub replication_factor: i32,
+    /// The problems of this topic because of which the job has changed nothing.
+    #[prost(message, repeated, tag = "15")]
+    pub refusals: ::prost::alloc::vec::Vec<Error>,
+    /// Warnings about this topic, for people.
+    #[prost(string, repeated, tag = "16")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The restored records of a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6256,9 +6450,15 @@ pub struct RestoredPartition {
     /// When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
     #[prost(int64, tag = "5")]
     pub last_written_ms: i64,
-    /// The first offsets of up to 100 segments whose objects are missing. Readers stop there.
+    /// The first offsets of up to 100 segments whose objects are missing or cannot be read. Readers stop there.
     #[prost(int64, repeated, tag = "6")]
     pub missing_segments: ::prost::alloc::vec::Vec<i64>,
+    /// The first offsets of up to 100 lost segments that were skipped in the old cluster.
+    #[prost(int64, repeated, tag = "7")]
+    pub skipped_segments: ::prost::alloc::vec::Vec<i64>,
+    /// The number of offsets from start_offset on whose records exceed the retention, and expire at once.
+    #[prost(uint64, tag = "8")]
+    pub expired_offset_count: u64,
 }
 /// The restored offsets of a group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6266,12 +6466,41 @@ pub struct RestoredGroup {
     /// The group's id.
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// In how many partitions the group was ahead of the restored records. It continues at their end.
+    /// In how many partitions the group was ahead of the restored records. It continues at their end, or earlier.
     #[prost(uint32, tag = "2")]
     pub partitions_ahead: u32,
-    /// Why its offsets were not restored, for example because it has members.
+    /// Why its offsets were not restored.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
+    /// The number of offsets that it is known to read again.
+    #[prost(uint64, tag = "4")]
+    pub repeated_offset_count: u64,
+    /// When its restored offsets were saved, in milliseconds since the Unix epoch, if that is known.
+    #[prost(int64, optional, tag = "5")]
+    pub saved_at_ms: ::core::option::Option<i64>,
+}
+/// A lost segment in the object store.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipLostSegmentRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// Any offset of the segment.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+}
+/// The offsets that were given up.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipLostSegmentResponse {
+    /// The first offset.
+    #[prost(int64, tag = "1")]
+    pub first_offset: i64,
+    /// The offset after the last one.
+    #[prost(int64, tag = "2")]
+    pub next_offset: i64,
 }
 /// Claims this cluster's folder in the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6316,6 +6545,47 @@ impl ProcessKind {
             "PROCESS_KIND_CONTROLLER" => Some(Self::Controller),
             "PROCESS_KIND_BROKER" => Some(Self::Broker),
             "PROCESS_KIND_COORDINATOR" => Some(Self::Coordinator),
+            _ => None,
+        }
+    }
+}
+/// How far the restore of a topic has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RestoreState {
+    /// The broker is older than this field.
+    Unspecified = 0,
+    /// The topic was not created.
+    Planned = 1,
+    /// The topic exists, but the offsets of its groups are not restored.
+    Unfinished = 2,
+    /// The topic exists, and each group has its offsets or an error.
+    Restored = 3,
+    /// An earlier job has restored the topic. This one has not changed it.
+    RestoredBefore = 4,
+}
+impl RestoreState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RESTORE_STATE_UNSPECIFIED",
+            Self::Planned => "RESTORE_STATE_PLANNED",
+            Self::Unfinished => "RESTORE_STATE_UNFINISHED",
+            Self::Restored => "RESTORE_STATE_RESTORED",
+            Self::RestoredBefore => "RESTORE_STATE_RESTORED_BEFORE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RESTORE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "RESTORE_STATE_PLANNED" => Some(Self::Planned),
+            "RESTORE_STATE_UNFINISHED" => Some(Self::Unfinished),
+            "RESTORE_STATE_RESTORED" => Some(Self::Restored),
+            "RESTORE_STATE_RESTORED_BEFORE" => Some(Self::RestoredBefore),
             _ => None,
         }
     }
@@ -6429,7 +6699,8 @@ pub mod admin_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Deletes topics and all their records.
+        /// Deletes topics. Their names are free at once. Their data is kept for a grace period, by default a day, in
+        /// which UndeleteTopic brings them back.
         /// Errors: NOT_FOUND.
         pub async fn delete_topics(
             &mut self,
@@ -6442,6 +6713,53 @@ pub mod admin_service_client {
             let path = "/thalweg.v1.AdminService/DeleteTopics";
             let method = GrpcMethod::new("thalweg.v1.AdminService", "DeleteTopics");
             let codec = crate::unary::Codec::decoding::<super::DeleteTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Lists the topics that can be undeleted, in the order of their deletion.
+        pub async fn list_deleted_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDeletedTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeletedTopicsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/ListDeletedTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "ListDeletedTopics");
+            let codec = crate::unary::Codec::decoding::<super::ListDeletedTopicsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Brings a deleted topic back, with its id, settings and records, and the offsets of its groups.
+        /// Errors: NOT_FOUND, ALREADY_EXISTS if a new topic has the name. Also refused if records are lost.
+        pub async fn undelete_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UndeleteTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UndeleteTopicResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/UndeleteTopic";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "UndeleteTopic");
+            let codec = crate::unary::Codec::decoding::<super::UndeleteTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Ends the grace period of a deleted topic. Brokers then remove its files and objects.
+        /// Errors: NOT_FOUND.
+        pub async fn purge_deleted_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeDeletedTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeDeletedTopicResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/PurgeDeletedTopic";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "PurgeDeletedTopic");
+            let codec = crate::unary::Codec::decoding::<super::PurgeDeletedTopicResponse>();
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
@@ -6735,8 +7053,7 @@ pub mod admin_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
-        /// are not copied. Answers when this broker knows the topic.
+        /// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
         /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         pub async fn restore_stored_topic(
             &mut self,
@@ -6749,6 +7066,25 @@ pub mod admin_service_client {
             let path = "/thalweg.v1.AdminService/RestoreStoredTopic";
             let method = GrpcMethod::new("thalweg.v1.AdminService", "RestoreStoredTopic");
             let codec = crate::unary::Codec::decoding::<super::RestoreStoredTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
+        /// is copied. A job in the broker checks all topics before its first change, and continues if the call ends. The call
+        /// waits for up to 5 s: repeat it with job_id while the response has a progress. After any failure, the same request
+        /// without job_id does what is left, at any broker.
+        /// Errors: PERMISSION_DENIED, RESOURCE_EXHAUSTED if the broker runs 16 jobs. The job's other errors are in the response.
+        pub async fn restore_stored_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreStoredTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreStoredTopicsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/RestoreStoredTopics";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "RestoreStoredTopics");
+            let codec = crate::unary::Codec::decoding::<super::RestoreStoredTopicsResponse>();
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
@@ -6766,6 +7102,24 @@ pub mod admin_service_client {
             let path = "/thalweg.v1.AdminService/ClaimStore";
             let method = GrpcMethod::new("thalweg.v1.AdminService", "ClaimStore");
             let codec = crate::unary::Codec::decoding::<super::ClaimStoreResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Gives up the records of one segment whose object is damaged or missing in the object store. Readers then
+        /// pass its offsets. Fails if the segment is readable, or if the store or a replica may still have it.
+        /// Repeating the call succeeds.
+        /// Errors: NOT_FOUND, INVALID_ARGUMENT, UNAVAILABLE.
+        pub async fn skip_lost_segment(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SkipLostSegmentRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SkipLostSegmentResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/SkipLostSegment";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "SkipLostSegment");
+            let codec = crate::unary::Codec::decoding::<super::SkipLostSegmentResponse>();
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
@@ -6826,13 +7180,40 @@ pub mod admin_service_server {
             tonic::Response<super::CreateTopicsResponse>,
             tonic::Status,
         >;
-        /// Deletes topics and all their records.
+        /// Deletes topics. Their names are free at once. Their data is kept for a grace period, by default a day, in
+        /// which UndeleteTopic brings them back.
         /// Errors: NOT_FOUND.
         async fn delete_topics(
             &self,
             request: tonic::Request<super::DeleteTopicsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteTopicsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the topics that can be undeleted, in the order of their deletion.
+        async fn list_deleted_topics(
+            &self,
+            request: tonic::Request<super::ListDeletedTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeletedTopicsResponse>,
+            tonic::Status,
+        >;
+        /// Brings a deleted topic back, with its id, settings and records, and the offsets of its groups.
+        /// Errors: NOT_FOUND, ALREADY_EXISTS if a new topic has the name. Also refused if records are lost.
+        async fn undelete_topic(
+            &self,
+            request: tonic::Request<super::UndeleteTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UndeleteTopicResponse>,
+            tonic::Status,
+        >;
+        /// Ends the grace period of a deleted topic. Brokers then remove its files and objects.
+        /// Errors: NOT_FOUND.
+        async fn purge_deleted_topic(
+            &self,
+            request: tonic::Request<super::PurgeDeletedTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeDeletedTopicResponse>,
             tonic::Status,
         >;
         /// Lists topics, ordered by name.
@@ -6999,14 +7380,25 @@ pub mod admin_service_server {
             tonic::Response<super::ListStoredTopicsResponse>,
             tonic::Status,
         >;
-        /// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
-        /// are not copied. Answers when this broker knows the topic.
+        /// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
         /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         async fn restore_stored_topic(
             &self,
             request: tonic::Request<super::RestoreStoredTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RestoreStoredTopicResponse>,
+            tonic::Status,
+        >;
+        /// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
+        /// is copied. A job in the broker checks all topics before its first change, and continues if the call ends. The call
+        /// waits for up to 5 s: repeat it with job_id while the response has a progress. After any failure, the same request
+        /// without job_id does what is left, at any broker.
+        /// Errors: PERMISSION_DENIED, RESOURCE_EXHAUSTED if the broker runs 16 jobs. The job's other errors are in the response.
+        async fn restore_stored_topics(
+            &self,
+            request: tonic::Request<super::RestoreStoredTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreStoredTopicsResponse>,
             tonic::Status,
         >;
         /// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
@@ -7017,6 +7409,17 @@ pub mod admin_service_server {
             request: tonic::Request<super::ClaimStoreRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ClaimStoreResponse>,
+            tonic::Status,
+        >;
+        /// Gives up the records of one segment whose object is damaged or missing in the object store. Readers then
+        /// pass its offsets. Fails if the segment is readable, or if the store or a replica may still have it.
+        /// Repeating the call succeeds.
+        /// Errors: NOT_FOUND, INVALID_ARGUMENT, UNAVAILABLE.
+        async fn skip_lost_segment(
+            &self,
+            request: tonic::Request<super::SkipLostSegmentRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SkipLostSegmentResponse>,
             tonic::Status,
         >;
         /// Returns the feature level in force, and the levels that each process supports.
@@ -7134,6 +7537,27 @@ pub mod admin_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::delete_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.AdminService/ListDeletedTopics" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_deleted_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.AdminService/UndeleteTopic" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::undelete_topic(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.AdminService/PurgeDeletedTopic" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::purge_deleted_topic(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
@@ -7270,10 +7694,24 @@ pub mod admin_service_server {
                     );
                     crate::unary::serve(handler, settings, req)
                 }
+                "/thalweg.v1.AdminService/RestoreStoredTopics" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::restore_stored_topics(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
                 "/thalweg.v1.AdminService/ClaimStore" => {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::claim_store(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.AdminService/SkipLostSegment" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::skip_lost_segment(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
@@ -10558,7 +10996,7 @@ pub mod queue_service_client {
         /// the server answers the remaining settlements, gives back the stream's other records without counting their
         /// delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
         /// and settled on another stream.
-        /// Errors: INVALID_REQUEST, THROTTLED (too many workers).
+        /// Errors: INVALID_REQUEST, THROTTLED (too many workers), STORAGE_ERROR (as for Receive).
         pub async fn work(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
@@ -10584,7 +11022,8 @@ pub mod queue_service_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
-        /// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+        /// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back), STORAGE_ERROR (the only
+        /// waiting records cannot be read from a disk or the object store).
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<super::ReceiveRequest>,
@@ -10703,13 +11142,14 @@ pub mod queue_service_server {
         /// the server answers the remaining settlements, gives back the stream's other records without counting their
         /// delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
         /// and settled on another stream.
-        /// Errors: INVALID_REQUEST, THROTTLED (too many workers).
+        /// Errors: INVALID_REQUEST, THROTTLED (too many workers), STORAGE_ERROR (as for Receive).
         async fn work(
             &self,
             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
         ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
         /// Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
-        /// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+        /// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back), STORAGE_ERROR (the only
+        /// waiting records cannot be read from a disk or the object store).
         async fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,

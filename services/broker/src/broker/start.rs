@@ -81,6 +81,7 @@ async fn start_with(
     let StoreConfig { cache_bytes, interval, .. } = config.store;
     let tier = objects.map(|objects| BrokerTier::new(objects, cluster_id.clone(), cache_bytes, interval));
     if let Some(tier) = &tier {
+        tier.limit_uploads(config.store.uploads);
         tokio::select! {
             checked = thalweg_tiering::check_at_start(tier, config.node_id, &image) => checked.map_err(StartError::ObjectStore)?,
             () = shutdown.triggered() => return Err(StartError::Stopped),
@@ -353,6 +354,7 @@ fn spawn_tasks(
         "open-transactions",
         Arc::clone(&parts.features.transactions).watch_outcomes(parts.config.intervals.transaction_check),
     );
+    supervisor.spawn_critical("registry", Arc::clone(&parts.features.schemas).watch());
     supervisor.spawn_critical("delays", Arc::clone(&parts.features.delays).watch());
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&parts.engine)));
     supervisor.spawn_critical("certificates", Arc::clone(&parts.warnings).watch_certificates());
