@@ -63,7 +63,13 @@ impl Shard {
 
     /// Makes the members with Kafka's classic protocol join again and fetch their offsets. They know topics
     /// only by name, so they would use and commit their position in the other topic.
-    fn remove_classic_members(&mut self, id: &GroupId, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
+    pub(super) fn remove_classic_members(
+        &mut self,
+        id: &GroupId,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) {
         let mixed = self.group(id).members.iter().filter(|(_, member)| member.is_classic());
         let mixed = Vec::from_iter(mixed.map(|(member, _)| member.clone()));
         if !mixed.is_empty() {

@@ -50,7 +50,7 @@ impl Shard {
 
     /// Lets a member with `group.protocol=consumer` join a group of classic consumers.
     ///
-    /// Errors: `UNKNOWN_GROUP` if the member is not joining and its group does not have this protocol.
+    /// Errors: `UNKNOWN_GROUP` if the member leaves a group that does not exist.
     fn prepare_for_kafka(
         &mut self,
         group: &GroupId,
@@ -60,11 +60,10 @@ impl Shard {
         out: &mut Output,
     ) -> Result<(), Refusal> {
         if beat.epoch != MemberEpoch::JOIN {
-            return match self.known_group(group) {
-                // An unknown group is fatal for Kafka's clients. If it may be lost, they must join again.
-                Err(refusal) if topics.image().last_loss_of_offsets().get() == 0 => Err(refusal),
-                _ => Ok(()),
-            };
+            // Kafka also refuses an active member of an unknown group, which is fatal for its clients. Here
+            // the group may be lost and about to be restored, so `UNKNOWN_MEMBER` lets the member join again.
+            let is_leaving = beat.epoch < MemberEpoch::JOIN;
+            return if is_leaving { self.known_group(group).map(drop) } else { Ok(()) };
         }
         if let Some(classic) = self.classic_members(group).filter(|_| has_kafka_values(topics)) {
             // A join that fails must not disturb the group.

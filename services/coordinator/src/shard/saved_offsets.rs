@@ -5,10 +5,10 @@ use super::topics::ImageTopics;
 use super::{Shard, wire};
 use std::collections::BTreeSet;
 use thalweg_core::group::classic::ClassicGroup;
-use thalweg_core::group::{Committer, Group, GroupId};
+use thalweg_core::group::{Change, Committer, Group, GroupId};
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::{OffsetsWait, TopicImage};
-use thalweg_core::{ErrorCode, PartitionId};
+use thalweg_core::{ErrorCode, PartitionId, TopicName};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
@@ -43,6 +43,16 @@ impl Shard {
                 }
             }
             results.push(result);
+        }
+        // Classic members would notice the restored topic only with their next refresh of the metadata.
+        let subscribed = self.subscribed_topics(&group, topics);
+        let is_news = |change: &Change| {
+            let Change::Offset(name, ..) = change else { return false };
+            subscribed.contains(name)
+                && topics.image().topic(name.as_str()).is_some_and(|topic| topic.awaits_offsets)
+        };
+        if changes.iter().any(is_news) {
+            self.remove_classic_members(&group, topics, now, out);
         }
         self.apply(&group, changes, topics, now, out);
         self.answer(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
@@ -94,9 +104,13 @@ impl Shard {
         topics: &dyn ImageTopics,
     ) -> Result<(), Refusal> {
         let group = self.group(id);
-        let of_classic = self.classic_members(id).and_then(ClassicGroup::subscribed);
-        let subscribed = of_classic.unwrap_or_else(|| group.subscribed(topics));
+        let subscribed = self.subscribed_topics(id, topics);
         subscribed.iter().try_for_each(|name| self.check_no_wait(group, name.as_str(), &[], topics))
+    }
+
+    fn subscribed_topics(&self, id: &GroupId, topics: &dyn ImageTopics) -> BTreeSet<TopicName> {
+        let of_classic = self.classic_members(id).and_then(ClassicGroup::subscribed);
+        of_classic.unwrap_or_else(|| self.group(id).subscribed(topics))
     }
 
     /// Whether the group waits for its saved offset in a partition.

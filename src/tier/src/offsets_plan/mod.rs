@@ -128,7 +128,7 @@ pub async fn plan(
     }
     for search in searches {
         let mut initial = BTreeMap::new();
-        if search.lacks_groups() {
+        if search.needs_initial() {
             initial = topics::load_initial_offsets(store, owner, search.topic_id()).await?;
         }
         plan.topics.push(search.finish(&initial));

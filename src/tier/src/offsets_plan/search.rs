@@ -43,8 +43,13 @@ impl<'a> Search<'a> {
         self.has_checkpoint
     }
 
+    /// Whether the result depends on the offsets with which the topic was restored before.
+    pub fn needs_initial(&self) -> bool {
+        !self.has_all_newest || self.lacks_groups()
+    }
+
     /// Whether a group has no offsets from a covered checkpoint.
-    pub fn lacks_groups(&self) -> bool {
+    fn lacks_groups(&self) -> bool {
         self.covered.len() < self.newest.len()
     }
 
@@ -56,13 +61,17 @@ impl<'a> Search<'a> {
     /// Adds the groups of any checkpoint.
     pub fn add_newest(&mut self, groups: &SavedGroups, is_partial: bool) {
         self.has_checkpoint = true;
+        self.add_missing_groups(groups);
+        self.has_all_newest |= !is_partial;
+    }
+
+    fn add_missing_groups(&mut self, groups: &SavedGroups) {
         if self.has_all_newest {
             return;
         }
         for (group, offsets) in groups {
             self.newest.entry(group.clone()).or_insert_with(|| offsets.clone());
         }
-        self.has_all_newest = !is_partial;
     }
 
     /// Adds the groups of a checkpoint that the store covers.
@@ -77,6 +86,7 @@ impl<'a> Search<'a> {
 
     /// The result. A group without a covered checkpoint gets its `initial` offsets, or else the first record.
     pub fn finish(mut self, initial: &SavedGroups) -> TopicOffsets {
+        self.add_missing_groups(initial);
         // With `Choice::before`, groups that began later start at the first record.
         for group in self.source.saved.groups.keys() {
             self.newest.entry(group.clone()).or_default();

@@ -215,3 +215,14 @@ fn stored_checkpoints_stay_readable() {
          "ends":[{"offset":9,"leader_epoch":0,"is_uploaded":false}]}]}"#;
     assert_eq!(Checkpoint::decode(json.into()), Some(taken(&[("g", 7)], 9)));
 }
+
+#[tokio::test]
+async fn restored_groups_survive_a_loss_before_the_first_whole_checkpoint() {
+    let mut bucket = Bucket::new().await;
+    topics::store_initial_offsets(&*bucket.store, OWNER, INPUT, &groups(&[("g", 20)])).await.unwrap();
+    assert_eq!(bucket.offsets().await, [20]);
+    bucket.save(taken(&[], 0), true).await;
+    assert_eq!(bucket.offsets().await, [20]);
+    bucket.save(taken(&[], 0), false).await;
+    assert!(bucket.offsets().await.is_empty());
+}

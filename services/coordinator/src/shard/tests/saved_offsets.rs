@@ -164,7 +164,5 @@ fn a_kafka_member_of_a_lost_group_is_told_to_join_again() {
     rig.fail_over(0);
     let client = ClientOfCall { rules: Rules::Kafka, ..ClientOfCall::from("host") };
     let heartbeat = ShardCall::Heartbeat { request: member.request(0), client };
-    assert_eq!(rig.ask(heartbeat.clone()).unwrap_err().code, ErrorCode::UnknownGroup);
-    rig.lose_disk(2);
     assert_eq!(rig.ask(heartbeat).unwrap_err().code, ErrorCode::UnknownMember);
 }
