@@ -13,6 +13,7 @@ use proto::TransactionOutcome as Outcome;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::backoff::Backoff;
+use thalweg_core::batch::BatchHeader;
 use thalweg_core::{ErrorCode, Offset, TopicPartition};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
@@ -97,7 +98,7 @@ impl Coordinator {
             if written.is_some_and(|(_, offset)| *offset == Offset::NONE) {
                 return Err(TransactionError::Undecided(error));
             }
-            if self.is_committed(written).await.map_err(TransactionError::Undecided)? {
+            if self.is_committed(identity, written).await.map_err(TransactionError::Undecided)? {
                 let next = self.next_after(code, identity).await.map_err(TransactionError::Undecided)?;
                 return Ok(End { committed: true, next });
             }
@@ -126,7 +127,7 @@ impl Coordinator {
                 (false, self.init_producer(Some(identity)).await?)
             }
             Some(code @ (ErrorCode::ProducerFenced | ErrorCode::UnknownTransactionalId)) => {
-                let committed = maybe_committed && self.is_committed(written).await?;
+                let committed = maybe_committed && self.is_committed(identity, written).await?;
                 return Ok(End { committed, next: self.next_after(code, identity).await? });
             }
             _ => return Err(error),
@@ -175,34 +176,66 @@ impl Coordinator {
     }
 
     /// Whether readers of committed records see this record of a transaction. Waits until the transaction has
-    /// ended in the partition. A transaction without records there counts as aborted.
-    async fn is_committed(&self, written: Option<&(TopicPartition, Offset)>) -> Result<bool, ClientError> {
+    /// ended in the partition. A transaction without records there counts as aborted, also if they were lost.
+    async fn is_committed(
+        &self,
+        identity: Identity,
+        written: Option<&(TopicPartition, Offset)>,
+    ) -> Result<bool, ClientError> {
         let Some(&(ref at, offset)) = written.filter(|(_, offset)| *offset != Offset::NONE) else {
             return Ok(false);
         };
-        let (topic, partition) = (at.topic.as_str(), at.partition);
+        if !self.wait_until_stable(at, offset).await? {
+            return Ok(false);
+        }
+        // After a loss, another producer's record can have the offset.
+        let is_own = |batch: BatchHeader| {
+            batch.producer_id == identity.id
+                && batch.producer_epoch == identity.epoch
+                && batch.base_offset <= offset
+                && batch.record_count > 0
+        };
+        Ok(self.next_committed_batch(at, offset).await?.is_some_and(is_own))
+    }
+
+    /// Waits until no transaction is open at the offset of an acknowledged record. Returns `false` if the
+    /// partition ends before it, as it can after an unclean election or a restore.
+    async fn wait_until_stable(&self, at: &TopicPartition, offset: Offset) -> Result<bool, ClientError> {
         let config = self.client.config();
         let mut backoff = Backoff::new(config.retry_backoff, config.retry_backoff_max);
         let begun = Instant::now();
-        let stable =
-            || resolve(&self.client, topic, None, partition, Start::Latest, Isolation::ReadCommitted);
-        while stable().await? <= offset {
+        let topic = at.topic.as_str();
+        let end = |isolation| resolve(&self.client, topic, None, at.partition, Start::Latest, isolation);
+        while end(Isolation::ReadCommitted).await? <= offset {
+            if end(Isolation::ReadUncommitted).await? <= offset {
+                return Ok(false);
+            }
             if begun.elapsed() >= self.limit {
                 let message = format!("the transaction has not ended in {at} yet");
                 return Err(ApiError::new(ErrorCode::ConcurrentTransactions, message).into());
             }
             tokio::time::sleep(backoff.next_pause(rand::random())).await;
         }
+        Ok(true)
+    }
+
+    /// The first batch that a reader of committed records gets from this offset on.
+    async fn next_committed_batch(
+        &self,
+        at: &TopicPartition,
+        offset: Offset,
+    ) -> Result<Option<BatchHeader>, ClientError> {
         let request = proto::FetchRequest {
             partitions: vec![proto::FetchPartition {
-                topic: topic.to_owned(),
-                partition: partition.get(),
+                topic: at.topic.to_string(),
+                partition: at.partition.get(),
                 offset: offset.get(),
                 max_bytes: Some(1),
                 ..Default::default()
             }],
             min_bytes: Some(0),
             isolation_level: proto::IsolationLevel::ReadCommitted.into(),
+            format: proto::RecordFormat::Batches.into(),
             ..Default::default()
         };
         let answer = self
@@ -217,10 +250,13 @@ impl Coordinator {
             .await?;
         match answer.partitions.into_iter().next() {
             Some(proto::PartitionData { error: Some(error), .. }) => Err(ApiError::from_proto(&error).into()),
-            Some(proto::PartitionData { data: Some(Data::Records(set)), .. }) => {
-                Ok(set.records.first().is_some_and(|record| record.offset == offset.get()))
+            Some(proto::PartitionData { data: Some(Data::RecordBatches(bytes)), .. })
+                if !bytes.is_empty() =>
+            {
+                let header = BatchHeader::parse(&bytes);
+                header.map(Some).map_err(|_| ClientError::Protocol("a fetched batch has no valid header"))
             }
-            _ => Ok(false),
+            _ => Ok(None),
         }
     }
 

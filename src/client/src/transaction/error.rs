@@ -125,7 +125,10 @@ impl TransactionError {
             }
             // The consumer joins its group again, and reads what is still its own.
             TransactionError::MustAbort(AbortReason::Offsets(error)) => {
-                !matches!(error, CommitError::NoGroup) && (error.retriable() || is_about_member(error.code()))
+                let code = error.code();
+                let is_temporary =
+                    error.retriable() || is_about_member(code) || is_about_this_transaction(code);
+                is_temporary && !matches!(error, CommitError::NoGroup)
             }
             TransactionError::MustAbort(AbortReason::Refused(error)) => {
                 error.retriable() || is_about_this_transaction(error.code())
@@ -180,6 +183,8 @@ mod tests {
         assert!(!delivery(ErrorCode::MessageTooLarge).retriable());
         let offsets = |error| TransactionError::MustAbort(AbortReason::Offsets(error));
         assert!(offsets(CommitError::NotMember).retriable());
+        let forgotten = ClientError::from(ApiError::new(ErrorCode::UnknownTransactionalId, "refused"));
+        assert!(offsets(forgotten.into()).retriable());
         assert!(!offsets(CommitError::NoGroup).retriable());
         assert!(!TransactionError::Fenced { id: "t".into() }.retriable());
     }

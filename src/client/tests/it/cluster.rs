@@ -348,20 +348,14 @@ impl ConsumerService for Broker {
     type FetchStreamStream = Answers<FetchStreamResponse>;
     type TailStream = Answers<TailResponse>;
 
-    /// Reads plain records at once. The client streams, except to find out how a transaction has ended.
+    /// Reads one batch at once. The client streams, except to find out how a transaction has ended.
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchResponse>, Status> {
         let request = request.into_inner();
         let (asked, committed) = (&request.partitions[0], is_committed(request.isolation_level()));
         let state = self.cluster.lock();
         let (bytes, next_offset) = state.logs[asked.partition as usize].read(asked.offset, 1, committed);
-        let mut records = Vec::new();
-        let mut scratch = Vec::new();
-        for batch in BatchIter::new(&bytes) {
-            let found = batch.unwrap().records(&mut scratch, 1 << 20).unwrap();
-            let offsets = found.map(|record| record.unwrap().offset.get()).filter(|at| *at >= asked.offset);
-            records.extend(offsets.map(|offset| Record { offset, ..Default::default() }));
-        }
-        let data = (!records.is_empty()).then(|| Data::Records(RecordSet { records }));
+        assert_eq!(request.format(), RecordFormat::Batches);
+        let data = (!bytes.is_empty()).then_some(Data::RecordBatches(bytes));
         let (topic, partition) = (asked.topic.clone(), asked.partition);
         let data = PartitionData { topic, partition, next_offset, data, ..Default::default() };
         Ok(Response::new(FetchResponse { partitions: vec![data] }))
