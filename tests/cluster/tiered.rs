@@ -13,6 +13,7 @@ mod replicas;
 mod restore;
 mod schemas;
 mod settings;
+mod transactions;
 mod undelete;
 
 use crate::harness::{Api, Cluster, Setup, Store, eventually, segments};

@@ -13,6 +13,7 @@ use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
 use thalweg_core::transaction::{EndMarker, Outcome, ProducerIdentity, UNKNOWN_MARKER};
 use thalweg_core::{Offset, TopicPartition};
+use thalweg_partition::tier::uploaded_outcome;
 use thalweg_partition::transaction::{append_missing_marker, end_open};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
@@ -118,6 +119,13 @@ pub async fn ask(
         }
     }
     (known, failed)
+}
+
+/// The outcome of a transaction, if the object store knows it.
+pub async fn ask_store(transactions: &Transactions, open: &Open) -> Result<Option<Outcome>, ApiError> {
+    let Some(first_offset) = open.first_offset else { return Ok(None) };
+    let partition = transactions.engine.led_here(open.at.topic.as_str(), open.at.partition.get())?;
+    uploaded_outcome(&partition, open.who.id, first_offset).await
 }
 
 /// Ends a transaction in one partition. Returns when that is durable. With a `number`, the marker keeps the

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | it has ended | writes the marker |
 //! | it is open, without this partition | joins it, so that the marker will come |
+//! | nothing, but its first record is in the object store | writes the marker with the outcome from there |
 //! | nothing | reports a problem, until an operator resolves the transaction |
 
 use super::check;
@@ -64,15 +65,28 @@ async fn settle(transactions: &Transactions, open: &[&Open], is_complete: bool) 
         let asked = part.iter().map(|open| open.query()).collect();
         let (known, failed) = open::ask(transactions, &step_caller(), asked).await;
         let mut steps = Vec::new();
+        let mut forgotten: Vec<&Open> = Vec::new();
         for (open, found) in part.iter().zip(known) {
             match found {
                 Some(found) => steps.push(apply(transactions, open, found)),
                 None if failed.is_some() => _ = unanswered.insert(subject(open.who)),
-                None => unknown.entry(open.who).or_default().push(&open.at),
+                None => forgotten.push(open),
             }
         }
         for error in join_all(steps).await.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "an open transaction could not be ended yet");
+        }
+        let ends: Vec<_> = forgotten.iter().map(|open| end_as_uploaded(transactions, open)).collect();
+        for (open, has_ended) in forgotten.into_iter().zip(join_all(ends).await) {
+            match has_ended {
+                Ok(true) => {}
+                Ok(false) => unknown.entry(open.who).or_default().push(&open.at),
+                // A failed read is reported as a problem of the store. No operator must guess meanwhile.
+                Err(error) => {
+                    tracing::debug!(%error, "an uploaded transaction could not be ended yet");
+                    unanswered.insert(subject(open.who));
+                }
+            }
         }
     }
     let mut stays = unanswered;
@@ -108,6 +122,14 @@ async fn apply(
         transactions.write_markers(&transaction, &joined, &partitions).await?;
     }
     Ok(())
+}
+
+/// Ends a transaction with the outcome that the object store has. Returns whether it has one.
+async fn end_as_uploaded(transactions: &Transactions, open: &Open) -> Result<bool, ApiError> {
+    let Some(outcome) = open::ask_store(transactions, open).await? else { return Ok(false) };
+    open::end(transactions, &step_caller(), open, outcome, None).await?;
+    tracing::info!(producer = %open.who, partition = %open.at, ?outcome, "wrote a missing marker from the object store");
+    Ok(true)
 }
 
 /// The subject of the problem of a transaction.
