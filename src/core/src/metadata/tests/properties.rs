@@ -286,6 +286,7 @@ fn command_for(op: &Op, image: &MetadataImage) -> Command {
                     partition: PartitionId(partition),
                     leader: BrokerId(leader),
                     leader_epoch: LeaderEpoch(3),
+                    may_lack_records: false,
                 }],
             }))
         }

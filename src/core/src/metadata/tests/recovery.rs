@@ -22,6 +22,7 @@ fn elect(topic: &str, partition: i32, leader: i32, epoch: i32) -> Command {
             partition: PartitionId(partition),
             leader: BrokerId(leader),
             leader_epoch: LeaderEpoch(epoch),
+            may_lack_records: false,
         }],
     }))
 }
