@@ -10,7 +10,7 @@ use thalweg_core::batch::BatchIter;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
-use thalweg_partition::read::{Read, ReadLimits, by_time, read, wait_until_settled};
+use thalweg_partition::read::{Read, ReadLimits, by_time, manifest_unknown, read, wait_until_settled};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::{errors, tier};
 use thalweg_proto::{ApiError, v1};
@@ -96,11 +96,7 @@ async fn offset_of(
     let found = match spec {
         v1::OffsetSpec::Unspecified | v1::OffsetSpec::Latest => Some((end, Timestamp::NONE)),
         v1::OffsetSpec::Earliest if partition.is_log_start_unknown() => {
-            let message = format!(
-                "the leader of {} is looking for its old records in the object store; retry",
-                partition.topic_partition()
-            );
-            return Err(ApiError::new(ErrorCode::OffsetNotAvailable, message));
+            return Err(manifest_unknown(&partition));
         }
         v1::OffsetSpec::Earliest => Some((partition.log_start(), Timestamp::NONE)),
         v1::OffsetSpec::EarliestLocal => {

@@ -8,7 +8,7 @@ pub(crate) mod tier;
 
 pub use batches::Batches;
 pub use thalweg_log::ReadBound;
-pub use tier::{Source, read_ahead, source};
+pub use tier::{Source, manifest_unknown, read_ahead, source};
 
 use crate::errors;
 use crate::replicas::Partition;
@@ -50,7 +50,7 @@ pub struct ReadLimits {
 /// for a `turn`, and reads on another thread. The result of `turn` is kept as long as that read holds memory. Records
 /// before those on the disk come from the object store, which has its own memory.
 ///
-/// Errors: `OFFSET_OUT_OF_RANGE`, `OFFSET_NOT_AVAILABLE` while the leader looks for its manifest, and
+/// Errors: `OFFSET_OUT_OF_RANGE`, [`manifest_unknown`] while the leader looks for its manifest, and
 /// `STORAGE_ERROR` if the disk or the store fails. Damaged batches are then repaired from another replica.
 pub async fn read<F: Future<Output: Send + 'static>>(
     partition: &Arc<Partition>,

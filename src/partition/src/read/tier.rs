@@ -169,13 +169,21 @@ async fn download(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Res
 /// The state of the store, if it has the partition's records up to `end`.
 pub(super) fn uploaded(partition: &Partition, end: Offset) -> Result<TierState, ApiError> {
     let state = partition.tier_state().filter(|state| !state.is_outdated && end <= state.end);
-    state.ok_or_else(|| {
-        let at = partition.topic_partition();
-        ApiError::new(
-            ErrorCode::OffsetNotAvailable,
-            format!("the leader of {at} is looking for its old records in the object store; retry"),
-        )
-    })
+    state.ok_or_else(|| manifest_unknown(partition))
+}
+
+/// The error for a reader while the leader looks for its manifest. Relays and clients retry it in silence at
+/// first. After the time limit of a download it becomes `STORAGE_ERROR`, whether the store fails or hangs.
+pub fn manifest_unknown(partition: &Partition) -> ApiError {
+    let at = partition.topic_partition();
+    let message = format!("the leader of {at} is looking for its old records in the object store");
+    if partition.tier().note_awaited_manifest().elapsed() < TIME_LIMIT {
+        return ApiError::new(ErrorCode::OffsetNotAvailable, format!("{message}; retry"));
+    }
+    ApiError::new(
+        ErrorCode::StorageError,
+        format!("{message}, so far without success (see `thalweg cluster health`)"),
+    )
 }
 
 /// Runs requests to the store for a reader of the records at `offset`.

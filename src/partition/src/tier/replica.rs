@@ -13,6 +13,7 @@ use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::Log;
 use thalweg_tier::{Folder, Manifest, SegmentId, TierError};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// The most damaged segments that a partition remembers. It finds the others again later.
 const MAX_DAMAGED: usize = 1_000;
@@ -34,6 +35,8 @@ struct Known {
     damaged: Vec<SegmentId>,
     /// The offset of a read that has failed, and has not been repeated with success.
     failed_read: Option<Offset>,
+    /// Since when readers have waited for the leader to find and commit a manifest.
+    awaited_since: Option<Instant>,
     /// Sends requests to the replica's task.
     task: Option<mpsc::Sender<SkipRequest>>,
 }
@@ -75,7 +78,13 @@ impl ReplicaTier {
                 .damaged
                 .retain(|id| manifest.segments_from(id.base).iter().take(2).any(|segment| segment.id == *id));
             known.manifest = Some(manifest);
+            known.awaited_since = None;
         }
+    }
+
+    /// Notes that a reader needs a newer manifest. Returns when the first reader has needed it.
+    pub fn note_awaited_manifest(&self) -> Instant {
+        *self.known.lock().get_or_insert_default().awaited_since.get_or_insert_with(Instant::now)
     }
 
     pub(super) fn set_task(&self, task: mpsc::Sender<SkipRequest>) {

@@ -306,7 +306,7 @@ async fn a_damaged_segment_stays_on_the_disk_until_it_is_uploaded_again() {
     assert_eq!(fixture.read(1).await, Ok(Offset(2)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_leader_finds_its_manifest_after_a_loss_of_metadata() {
     let fixture = Fixture::new();
     fixture.append(3);
@@ -315,6 +315,8 @@ async fn the_leader_finds_its_manifest_after_a_loss_of_metadata() {
     let outdated = TierState { is_outdated: true, ..TierState::EMPTY };
     change_role(&fixture.partition, |role| role.tier = Some(outdated.into()));
     assert_eq!(fixture.read(0).await, Err(ErrorCode::OffsetNotAvailable));
+    advance(Duration::from_secs(10)).await;
+    assert_eq!(fixture.read(0).await, Err(ErrorCode::StorageError), "a long search is not silent");
 
     fixture.step().await;
     assert_eq!(fixture.tiered(), 0..2);
