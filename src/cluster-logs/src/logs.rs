@@ -219,6 +219,8 @@ pub struct ReadPosition {
 pub enum ReadSource {
     /// An in-sync replica on this broker, or else one in its rack, or else the leader.
     Nearest,
+    /// The leader, on whichever broker it is.
+    Leader,
     /// Only this broker, as the leader: otherwise the result is `NOT_LEADER` or `LEADER_NOT_AVAILABLE`. This
     /// is for readers that track every offset, so markers and aborted records end the wait too. A read of
     /// 0 bytes returns no batch: it only checks that the log has the position.

@@ -171,8 +171,7 @@ async fn readers_of_many_partitions_download_little_more_than_they_read() {
         check("a search", 1.2);
     }
     assert_eq!(fixture.lines_of("queue work q t --until-end"), records);
-    // It reads each record twice: to list it, and to deliver it.
-    check("a queue", 2.4);
+    check("a queue", 1.5);
 }
 
 #[tokio::test]

@@ -75,6 +75,7 @@ async fn read_batches(logs: &ClusterLogs, request: ReadRequest) -> Result<ReadRe
     let request = fetch_request(request, logs.local.config.limits.max_fetch_bytes);
     let fetched = match source {
         ReadSource::Nearest => forward::fetch::fetch(logs, request, deadline).await,
+        ReadSource::Leader => forward::fetch::fetch_with(logs, request, deadline, false).await,
         ReadSource::LocalLeader => read::fetch::fetch_with(&logs.local, request, deadline, true).await,
     };
     match (fetched, single) {
@@ -104,7 +105,7 @@ fn fetch_request(request: ReadRequest, max_fetch_bytes: usize) -> v1::FetchReque
         ..Default::default()
     };
     let routing = match request.source {
-        ReadSource::Nearest => v1::Routing::AnyBroker,
+        ReadSource::Nearest | ReadSource::Leader => v1::Routing::AnyBroker,
         ReadSource::LocalLeader => v1::Routing::LeaderOnly,
     };
     v1::FetchRequest {

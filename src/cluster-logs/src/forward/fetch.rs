@@ -41,8 +41,18 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 /// the charge as long as the answer.
 pub async fn fetch(
     logs: &ClusterLogs,
+    request: v1::FetchRequest,
+    deadline: Option<Instant>,
+) -> Result<(v1::FetchResponse, Charge), ApiError> {
+    fetch_with(logs, request, deadline, true).await
+}
+
+/// Like [`fetch`]. Without `uses_followers`, all partitions are read at their leaders.
+pub async fn fetch_with(
+    logs: &ClusterLogs,
     mut request: v1::FetchRequest,
     deadline: Option<Instant>,
+    uses_followers: bool,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
     if request.routing() != v1::Routing::LeaderOnly {
         request.rack.clear();
@@ -71,7 +81,7 @@ pub async fn fetch(
         }
     }
     let until = capped(wait_until.max(Instant::now() + LEADER_WAIT));
-    let mut call = ForwardedFetch { logs, request, uses_followers: true, wait_until, deadline };
+    let mut call = ForwardedFetch { logs, request, uses_followers, wait_until, deadline };
     retry(&logs.local.engine, until, &mut call).await
 }
 
@@ -79,7 +89,7 @@ pub async fn fetch(
 struct ForwardedFetch<'a> {
     logs: &'a ClusterLogs,
     request: v1::FetchRequest,
-    /// `false` after a follower has refused.
+    /// `false` if the caller wants the leaders, or a follower has refused.
     uses_followers: bool,
     /// The end of the wait for data.
     wait_until: Instant,

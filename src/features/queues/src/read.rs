@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use thalweg_cluster_logs::decode::{self, RecordSelection};
-use thalweg_cluster_logs::logs::ReadRequest;
+use thalweg_cluster_logs::logs::{ReadRequest, ReadSource};
 use thalweg_core::batch::{BatchError, BatchIter};
 use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
@@ -156,10 +156,14 @@ async fn read_chunk(
     format: Format,
     until: Instant,
 ) -> Result<Chunk, ApiError> {
+    let partition = partition_ref(partition)?;
+    // The leader has downloaded the records for its scan. A follower would download them again.
+    let source = if queues.is_uploaded(&partition, from) { ReadSource::Leader } else { ReadSource::Nearest };
     let request = ReadRequest {
+        source,
         max_wait: until.saturating_duration_since(Instant::now()),
         deadline: Some(until),
-        ..ReadRequest::one(partition_ref(partition)?, from, max_bytes)
+        ..ReadRequest::one(partition, from, max_bytes)
     };
     let mut response = queues.logs.read(request).await?;
     let batches = match response.take_one() {

@@ -21,6 +21,8 @@ use tokio::time::Instant;
 const READ_BYTES_PER_RECORD: u32 = 2 << 10;
 /// The maximum size of a read.
 const MAX_READ_BYTES: u32 = 4 << 20;
+/// The maximum size of a read of uploaded records. They should stay in the cache until they are delivered.
+const MAX_UPLOADED_READ_BYTES: u32 = 512 << 10;
 /// Neighbouring records are reported together if their timestamps differ by less than this.
 const SAME_TIME_MS: u64 = 1_000;
 
@@ -49,8 +51,9 @@ impl Queues {
         request: &ScanRequest,
         deadline: Option<Instant>,
     ) -> Result<ScanResponse, ApiError> {
+        let limit = if self.is_uploaded(&partition, from) { MAX_UPLOADED_READ_BYTES } else { MAX_READ_BYTES };
         // A scan for no records reads no bytes, so an idle queue does not use the object store.
-        let max_bytes = request.max_records.saturating_mul(READ_BYTES_PER_RECORD).min(MAX_READ_BYTES);
+        let max_bytes = request.max_records.saturating_mul(READ_BYTES_PER_RECORD).min(limit);
         let mut wanted = ReadRequest {
             isolation: isolation_of(request),
             // A marker must end the wait: until the queue has passed it, it counts as a waiting record.
@@ -88,6 +91,13 @@ impl Queues {
             }
         }
         Ok(response)
+    }
+
+    /// Whether the object store has the record at this offset.
+    pub(crate) fn is_uploaded(&self, partition: &PartitionRef, offset: Offset) -> bool {
+        let image = self.context.metadata.image();
+        let state = image.topic(&partition.topic).and_then(|topic| topic.partition(partition.index));
+        state.and_then(|state| state.tier.as_deref()).is_some_and(|tier| offset < tier.end)
     }
 
     /// The first offset whose record is not older than `time`, or else the end of the log.

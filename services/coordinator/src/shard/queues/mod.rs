@@ -7,6 +7,7 @@
 
 mod admin;
 mod clock;
+mod scan_turns;
 mod settle;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use super::topics::ImageTopics;
 use super::{GroupConfig, Shard, wire};
 use crate::usage::ScarceLimit;
 use clock::LockClock;
+use scan_turns::ScanTurns;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 use thalweg_core::group::GroupId;
@@ -67,6 +69,7 @@ pub(super) struct Queues {
 struct Entry {
     queue: Queue,
     workers: Workers,
+    scan_turns: ScanTurns,
     /// The calls that wait for records, oldest first.
     waiters: BTreeMap<CallId, Waiter>,
     /// Replies about the queue wait until this write is durable.
@@ -241,7 +244,10 @@ impl Shard {
         out: &mut Output,
     ) {
         self.with_queue(&mut Context { id, topics, now, out }, |entry, time| match result {
-            QueueResult::Scan(order, result) => entry.must_write |= entry.queue.scanned(&order, result, time),
+            QueueResult::Scan(order, result) => {
+                entry.scan_turns.scanned(order.at, result.as_ref().ok());
+                entry.must_write |= entry.queue.scanned(&order, result, time);
+            }
             QueueResult::Copy(order, result) => {
                 entry.must_write |= result.is_ok();
                 entry.queue.copied(&order, result, time);
@@ -281,7 +287,7 @@ impl Shard {
         let Sizes { partitions, ranges, .. } = self.queues.sizes;
         let has_room = can_keep_deleted(partitions, MAX_PARTITIONS) && can_keep_deleted(ranges, MAX_RANGES);
         let is_kept = |topic: TopicId| has_room && topics.image().deleted_topic(topic).is_some();
-        self.with_queue(&mut Context { id, topics, now, out }, |entry, time| {
+        let checks = self.with_queue(&mut Context { id, topics, now, out }, |entry, time| {
             entry.check_at = None;
             entry.workers.expire(now.mono);
             entry.queue.follow_topics(topics, room, time);
@@ -293,7 +299,11 @@ impl Shard {
                 entry.queue.forget_topic(Some(*topic), None, time);
                 entry.must_write = true;
             }
+            entry.scan_turns.take_checks()
         });
+        for order in checks.unwrap_or_default() {
+            out.orders.push(QueueOrder { group: id.clone(), order, owner: None });
+        }
     }
 
     /// Replies when the queue's last write is durable.
@@ -370,6 +380,7 @@ impl Shard {
             is_shard_full: queues.sizes.ranges >= MAX_RANGES,
         };
         let orders = entry.queue.take_orders(planning, time);
+        let orders = entry.orders_to_send(orders, served.len(), cx.topics);
         log_events(id, &mut entry.queue);
 
         if std::mem::take(&mut entry.must_write) || !served.is_empty() {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::{Grant, LOCK_DURATIONS, LockRequest, MAX_RECORDS, MAX_WAIT, Queue, Time};
+use thalweg_core::queue::{Grant, LOCK_DURATIONS, LockRequest, MAX_RECORDS, MAX_WAIT, Order, Queue, Time};
 use thalweg_core::{ErrorCode, TopicId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{self as internal, QueueReply};
@@ -82,6 +82,21 @@ impl Entry {
     /// The number of calls that wait for records.
     pub(super) fn idle_workers(&self) -> usize {
         self.waiters.values().filter(|waiter| waiter.request.max_records > 0).count()
+    }
+
+    /// The orders to send after a step with so many `deliveries`: new ones, and scans whose turn has come.
+    pub(super) fn orders_to_send(
+        &mut self,
+        new_orders: Vec<Order>,
+        deliveries: usize,
+        topics: &dyn ImageTopics,
+    ) -> Vec<Order> {
+        let admit = |order| self.scan_turns.admit(order, &self.queue, topics.image());
+        let mut orders = Vec::from_iter(new_orders.into_iter().filter_map(admit));
+        let has_idle_worker =
+            |at| self.waiters.values().any(|waiter| waiter.request.max_records > 0 && waiter.wants(at));
+        orders.extend(self.scan_turns.release(&self.queue, deliveries, has_idle_worker));
+        orders
     }
 
     /// Locks records for the calls that wait. Returns each served call with the time of its timer and its reply.
