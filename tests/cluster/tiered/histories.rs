@@ -7,7 +7,7 @@ use std::fs;
 /// Longer than the time from a commit to the deletion of unused objects, in seconds.
 const SWEEP: u64 = 9;
 
-fn upload(cluster: &Cluster, numbers: Range<i64>) {
+pub fn upload(cluster: &Cluster, numbers: Range<i64>) {
     let end = numbers.end;
     produce(cluster, numbers);
     await_offset(cluster, OffsetSpec::EarliestLocal, end);
@@ -106,7 +106,7 @@ fn a_copy_of_a_cluster_deletes_no_object_of_the_original() {
         await_empty_disk(copy.endpoint(1), 0);
         await_problem(copy, "thalweg cluster store claim");
         let_rounds_pass(SWEEP);
-        copy.cli(&["topic", "delete", "t"]).run().ok();
+        copy.cli(&["topic", "delete", "t", "--purge"]).run().ok();
         let_rounds_pass(2);
     });
     assert!(segments.iter().all(|file| file.exists()));

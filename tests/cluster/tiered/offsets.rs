@@ -85,3 +85,36 @@ fn lost_offsets_return_by_themselves_and_members_wait_for_the_store() {
     assert_reads(&mut member, 60..100);
     await_health(&cluster);
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_offset_without_an_epoch_skips_no_record_from_after_an_unclean_election() {
+    let store = Store::folder();
+    let mut old = with_saved_group(&store);
+    let description = store.objects("log")[0].ancestors().nth(2).unwrap().join("topic");
+    let await_saved = |text: &str| {
+        eventually(text, || {
+            String::from_utf8_lossy(&fs::read(&description).ok()?).contains(text).then_some(())
+        });
+    };
+    alter(&old, "t", &["remote.max.lag.ms=1h", "local.retention.ms=1h"]);
+    produce(&old, 100..110);
+    old.cli(&["group", "reset-offsets", "g", "--topic", "t", "--to-latest", "--execute"]).run().ok();
+    await_saved(r#""offset":110"#);
+
+    old.broker(1).kill();
+    fs::remove_dir_all(old.broker_dir(1).join("t-0")).unwrap();
+    old.broker(1).start();
+    eventually("the lost records are given up", || {
+        old.cli(&["topic", "elect-leaders", "t", "--unclean"]).run();
+        (offset(old.endpoint(1), "t", 0, OffsetSpec::Latest) == Some(100)).then_some(())
+    });
+    alter(&old, "t", &AT_ONCE);
+    produce(&old, 200..220);
+    await_saved(r#""uploaded_ends":[120]"#);
+    drop(old);
+
+    let new = start(&store, 1);
+    new.cli(&["cluster", "store", "restore", "t"]).run().ok();
+    assert_reads(&mut join(&new), 200..220);
+}

@@ -40,8 +40,8 @@ impl Backups {
         image: &MetadataImage,
         may_replace: bool,
     ) -> Result<(), ApiError> {
-        let snapshot = Snapshot::take(tiering, image).await?;
-        let checkpoint = if may_replace { save_checkpoint(tier, &snapshot).await } else { Ok(()) };
+        let mut snapshot = Snapshot::take(tiering, image).await?;
+        let checkpoint = if may_replace { save_checkpoint(tier, &mut snapshot).await } else { Ok(()) };
         let descriptions = self.save_descriptions(tier, &snapshot, may_replace).await;
         checkpoint.and(descriptions).map_err(api_error)?;
         snapshot.check()

@@ -12,21 +12,21 @@ pub(super) const THINNING: Work =
 const DELETED_AT_ONCE: usize = 100;
 
 /// Saves the checkpoint, unless the store's newest one is the same. So one that vanishes is saved again.
-pub(crate) async fn save_checkpoint(tier: &BrokerTier, snapshot: &Snapshot) -> Result<(), TierError> {
+pub(crate) async fn save_checkpoint(tier: &BrokerTier, snapshot: &mut Snapshot) -> Result<(), TierError> {
     let Some(offsets_topic) = snapshot.image.topic(OFFSETS_TOPIC) else { return Ok(()) };
     let series = Series { offsets_topic: offsets_topic.id, recovered_at: snapshot.image.recovered_at() };
+    let ids = checkpoint::list(tier.objects(), tier.owner()).await?;
+    let complete_id = ids.iter().find(|id| id.series == series && !id.is_partial);
+    let complete = load_if_readable(tier, complete_id).await?;
+    snapshot.add_missing_epochs(complete.as_ref());
+
     let new = &snapshot.checkpoint;
     let lacks_ends = new.uploading().any(|topic| topic.ends.contains(&None));
     let is_partial = lacks_ends || !new.topics.iter().all(|topic| snapshot.knows_all(topic.id));
-    let ids = checkpoint::list(tier.objects(), tier.owner()).await?;
-    let last = match ids.first() {
-        Some(id) if id.series == series && id.is_partial == is_partial => {
-            Checkpoint::load(tier.objects(), tier.owner(), *id).await
-        }
-        _ => Ok(None),
-    };
+    let last_id = ids.first().filter(|id| id.series == series && id.is_partial == is_partial);
+    let last = if last_id == complete_id { complete } else { load_if_readable(tier, last_id).await? };
     // A checkpoint that cannot be read any more, for example in an archive, is replaced too.
-    if !matches!(last, Ok(Some(last)) if last.has_content_of(new)) {
+    if !last.is_some_and(|last| last.has_content_of(new)) {
         let number = ids.first().map_or(0, |id| id.number.saturating_add(1));
         let id = CheckpointId { number, series, attempt: rand::random(), is_partial };
         new.store(tier.objects(), tier.owner(), id).await?;
@@ -35,6 +35,18 @@ pub(crate) async fn save_checkpoint(tier: &BrokerTier, snapshot: &Snapshot) -> R
         thin_out(tier, &ids, series).await;
     }
     Ok(())
+}
+
+/// Fails only during an outage.
+async fn load_if_readable(
+    tier: &BrokerTier,
+    id: Option<&CheckpointId>,
+) -> Result<Option<Checkpoint>, TierError> {
+    let Some(id) = id else { return Ok(None) };
+    match Checkpoint::load(tier.objects(), tier.owner(), *id).await {
+        Err(error @ TierError::Unavailable(_)) => Err(error),
+        loaded => Ok(loaded.unwrap_or_default()),
+    }
 }
 
 async fn thin_out(tier: &BrokerTier, ids: &[CheckpointId], series: Series) {

@@ -73,6 +73,19 @@ impl Snapshot {
         Ok(snapshot)
     }
 
+    /// Gives each offset without a leader epoch the earliest epoch in which it can have been committed. So a
+    /// restored group reads the records that an unclean election has put at its old offsets since.
+    pub fn add_missing_epochs(&mut self, earlier: Option<&Checkpoint>) {
+        let earlier = earlier.iter().flat_map(|checkpoint| &checkpoint.topics);
+        let earlier = BTreeMap::from_iter(earlier.map(|topic| (topic.id, topic)));
+        for topic in &mut self.checkpoint.topics {
+            let Some(current) = self.before.topic_by_id(topic.id) else { continue };
+            for (group, offsets) in &mut topic.groups {
+                add_epochs(group, offsets, current, earlier.get(&topic.id).copied());
+            }
+        }
+    }
+
     /// Whether the checkpoint has the offsets of a group in a topic, if the group has any.
     pub fn knows(&self, topic: TopicId, group: &str) -> bool {
         let Some(shards) = self.before.topic(OFFSETS_TOPIC) else { return false };
@@ -117,6 +130,26 @@ impl Snapshot {
             }
         }
         Ok(())
+    }
+}
+
+/// See [`Snapshot::add_missing_epochs`].
+fn add_epochs(
+    group: &str,
+    offsets: &mut [SavedOffset],
+    topic: &TopicImage,
+    earlier: Option<&CheckpointTopic>,
+) {
+    let known = earlier.and_then(|earlier| earlier.groups.get(group)).into_iter().flatten();
+    let known = BTreeMap::from_iter(known.map(|saved| ((saved.partition, saved.offset), saved.leader_epoch)));
+    let epoch_before = |partition: i32| {
+        let end = earlier?.ends.get(usize::try_from(partition).ok()?)?.as_ref()?;
+        Some(end.leader_epoch.get())
+    };
+    for saved in offsets.iter_mut().filter(|saved| saved.leader_epoch.is_none()) {
+        let unchanged = known.get(&(saved.partition, saved.offset)).copied().flatten();
+        let current = topic.partition(PartitionId(saved.partition)).map(|state| state.leader_epoch.get());
+        saved.leader_epoch = unchanged.or(epoch_before(saved.partition)).or(current);
     }
 }
 
@@ -193,7 +226,7 @@ fn add_group(
         {
             // Not every client commits an epoch, and one that has outlived a cluster can commit a wrong one.
             let current = state.leader_epoch.get();
-            let leader_epoch = leader_epoch.filter(|epoch| (0..current).contains(epoch)).or(Some(current));
+            let leader_epoch = leader_epoch.filter(|epoch| (0..=current).contains(epoch));
             let saved = SavedOffset { partition, offset, metadata, leader_epoch };
             groups.entry(group.to_owned()).or_default().push(saved);
         }
