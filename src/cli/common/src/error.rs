@@ -95,7 +95,7 @@ impl CliError {
                 Some("run the command again with the records that were not committed".to_owned())
             }
             ErrorCode::StorageError => {
-                Some("check the free space on the broker's disk, and the broker's log".to_owned())
+                Some("check thalweg cluster health, the free space on the broker's disk, and the broker's log".to_owned())
             }
             ErrorCode::Unauthenticated => Some(
                 "log in with `thalweg login`, set a token with --token-file, or a client certificate with --tls-cert-file and --tls-key-file".to_owned(),

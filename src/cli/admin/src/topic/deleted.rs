@@ -60,6 +60,10 @@ pub async fn undelete(
     let topic = done.topic.unwrap_or_default();
     let partitions = topic.partitions.len();
     let factor = topic.replication_factor;
+    let leaderless = topic.partitions.iter().filter(|partition| partition.leader_id < 0).count();
+    if leaderless > 0 {
+        eprintln!("warning: {leaderless} of the partitions have no leader yet; see thalweg cluster health");
+    }
     if global.output == OutputFormat::Json {
         return print_json(&json!({
             "name": name,
@@ -93,6 +97,9 @@ fn explain(error: ClientError, name: &str) -> CliError {
         (Some(ErrorCode::TopicAlreadyExists), _) => "to keep the new topic's records: thalweg topic copy",
         (_, Some("topic_id")) => "set --id to one of the ids of: thalweg topic list --deleted",
         (_, Some("accept_loss")) => "add --accept-loss to get what brokers and the object store still have",
+        _ if matches!(&error, ClientError::Transport(status) if status.code() == tonic::Code::Unimplemented) => {
+            "a broker is older than this program, and keeps no deleted topics"
+        }
         _ => return refused(error, Some(name)),
     };
     CliError::failed(error).with_hint(hint)

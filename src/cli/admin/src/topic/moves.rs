@@ -12,6 +12,8 @@ use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
+use thalweg_core::metadata::features::SHARD_LOSS_LEVEL;
+use thalweg_core::metadata::shards::is_reserved;
 
 /// How often moves are checked while waiting.
 const POLL: Duration = Duration::from_millis(500);
@@ -216,6 +218,9 @@ pub async fn elect(
         None => refused(error, None),
     };
     let elected = change(admin, admin.elect_leaders(wanted, unclean), refuse).await?;
+    if unclean && let Some(first) = elected.first() {
+        warn_of_groups(admin, &first.topic).await;
+    }
     match global.output {
         OutputFormat::Text => {
             for partition in &elected {
@@ -232,6 +237,24 @@ pub async fn elect(
                 .map(|partition| json!({"topic": partition.topic, "partition": partition.partition}))
                 .collect(),
         )),
+    }
+}
+
+/// Says what an unclean election in a topic means for consumer groups and schemas.
+async fn warn_of_groups(admin: &Admin, topic: &str) {
+    if !is_reserved(topic) {
+        eprintln!(
+            "warning: if {topic} has lost records, new ones get their offsets. Reset the groups that have written \
+             the lost records, and those whose offsets are beyond the new end"
+        );
+        return;
+    }
+    let features = admin.describe_features().await;
+    if features.is_ok_and(|features| features.level < u32::from(SHARD_LOSS_LEVEL)) {
+        eprintln!(
+            "warning: below feature level {SHARD_LOSS_LEVEL}, lost offsets and schemas do not return from an \
+             object store by themselves; keep the clients stopped, and see docs/guides/restore.md"
+        );
     }
 }
 
