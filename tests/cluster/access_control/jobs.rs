@@ -67,6 +67,7 @@ fn each_row_has_one_job_and_each_job_has_a_row() {
         set_aside::JOBS,
         set_aside::REPLACED,
         store::RESTORES,
+        store::OWN_TOPICS,
         store::CLAIMS,
         lost_objects::JOBS,
     ];

@@ -7,6 +7,7 @@ use super::scope::Scope;
 use super::{Job, Secured, run, schemas};
 use crate::harness::eventually;
 use crate::transactions::lost_outcomes::lose_controller;
+use std::time::UNIX_EPOCH;
 
 /// The jobs that begin with `TOPIC` and `SOURCE` in the store. `TOPIC` has a group, and a subject with settings.
 pub const RESTORES: &[Job] = &[
@@ -23,6 +24,18 @@ pub const RESTORES: &[Job] = &[
         job.changes("cluster store restore SOURCE --as TARGET", &[IN_TARGET]);
     }),
 ];
+
+/// The jobs in a cluster that has saved its own topics.
+pub const OWN_TOPICS: &[Job] = &[("restore earlier offsets of an existing topic", |job| {
+    fill(job);
+    eventually("the offsets are saved", || {
+        (is_saved(job, "TOPIC", 1) && is_saved(job, "SOURCE", 0)).then_some(())
+    });
+    let now = UNIX_EPOCH.elapsed().unwrap().as_millis();
+    job.prepare(&["group delete-offsets GROUP --topic TOPIC"]);
+    let restore = format!("cluster store restore TOPIC --offsets-before {now}");
+    job.changes(&restore, &[GROUP_AT_END]);
+})];
 
 /// The jobs that begin after a cluster with a store has lost its controller.
 pub const CLAIMS: &[Job] = &[("claim the store's folder", |job| {
@@ -82,6 +95,7 @@ fn jobs_with_the_store_need_exactly_their_permissions() {
     let new = Secured::start(&settings);
     check_restore_of_several(&new, &scopes[0]);
     run(&new.dev.addr().to_string(), &[RESTORES]);
+    run(&old_endpoint, &[OWN_TOPICS]);
     lose_controller(&mut old.dev, None);
     run(&old_endpoint, &[CLAIMS]);
 }
