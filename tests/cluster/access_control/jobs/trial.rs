@@ -22,9 +22,10 @@ const EVERYTHING: [&str; 7] = [
 
 /// The resources that an error must not name, because the user has neither named them nor may describe them. Each entry
 /// has the job, the resource, and the words that follow the operation in the error.
-const HIDDEN_NAMES: [(&str, &str, &str); 2] = [
+const HIDDEN_NAMES: [(&str, &str, &str); 3] = [
     ("redrive dead letters", "topic:TOPIC", "any topic that the queue"),
     ("restore a stored topic with its groups and schemas", "group:GROUP", "on a group of the topic"),
+    ("restore earlier offsets of an existing topic", "group:GROUP", "on a group of the topic"),
 ];
 
 /// The job whose error asks for all rights, instead of naming a missing one.
