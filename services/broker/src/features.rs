@@ -2,9 +2,9 @@
 //!
 //! Features never import each other. One that needs another declares a trait, and this file implements it.
 
-use std::collections::BTreeMap;
 use crate::access::{AccessControl, owned};
 use crate::config::BrokerConfig;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::WriteHooks;

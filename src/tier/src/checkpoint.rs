@@ -28,6 +28,9 @@ pub struct Checkpoint {
     pub topics: Vec<CheckpointTopic>,
     /// The topics that do not upload their new records, except internal ones.
     pub unsaved_topics: BTreeSet<TopicName>,
+    /// The deleted topics that used the store and can still be undeleted. Their ends are unknown.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub deleted_topics: BTreeSet<TopicId>,
 }
 
 /// One topic of a [`Checkpoint`].
@@ -103,7 +106,9 @@ impl CheckpointId {
 impl Checkpoint {
     /// Whether the two differ at most in their time.
     pub fn has_content_of(&self, other: &Checkpoint) -> bool {
-        self.topics == other.topics && self.unsaved_topics == other.unsaved_topics
+        self.topics == other.topics
+            && self.unsaved_topics == other.unsaved_topics
+            && self.deleted_topics == other.deleted_topics
     }
 
     /// The topics that upload their new records.

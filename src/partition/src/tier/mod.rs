@@ -9,8 +9,8 @@
 //! both together.
 
 mod broker;
-mod condition;
 mod checks;
+mod condition;
 mod failures;
 mod leader;
 mod outcome;

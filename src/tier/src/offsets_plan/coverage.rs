@@ -5,7 +5,7 @@ use crate::checkpoint::{Checkpoint, CheckpointTopic, Series};
 use crate::{Folder, Listing, Manifest, TierError, TierReader};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName};
 use thalweg_log::leader_epoch::LeaderEpochs;
 
@@ -39,7 +39,9 @@ pub(super) struct Coverage<'a> {
     partitions: BTreeMap<(TopicId, PartitionId), StoredRecords>,
     /// The topics that still uploaded in the newest checkpoint of each series. The others were paused or
     /// deleted on purpose, and hold no group back.
-    uploading: BTreeMap<Series, BTreeSet<TopicId>>,
+    uploading: BTreeMap<Series, BTreeMap<TopicId, TopicName>>,
+    /// The deleted topics that are restored anyway. They count like uploading ones.
+    revived: BTreeMap<TopicId, TopicName>,
 }
 
 impl<'a> Coverage<'a> {
@@ -55,14 +57,17 @@ impl<'a> Coverage<'a> {
                 partitions.insert((source.id, PartitionId(index)), StoredRecords::of(manifest));
             }
         }
-        Coverage { store, reader, owner, partitions, uploading: BTreeMap::new() }
+        let deleted = sources.iter().filter(|source| source.saved.is_deleted);
+        let revived = deleted.map(|source| (source.id, source.saved.name.clone())).collect();
+        Coverage { store, reader, owner, partitions, uploading: BTreeMap::new(), revived }
     }
 
     /// Call this for each checkpoint, the newest first.
     pub fn note(&mut self, series: Series, checkpoint: &Checkpoint) {
-        self.uploading
-            .entry(series)
-            .or_insert_with(|| checkpoint.uploading().map(|topic| topic.id).collect());
+        self.uploading.entry(series).or_insert_with(|| {
+            let uploading = checkpoint.uploading().map(|topic| (topic.id, topic.name.clone()));
+            uploading.chain(self.revived.clone()).collect()
+        });
     }
 
     /// The topics in which the store does not cover the checkpoint.
@@ -72,7 +77,7 @@ impl<'a> Coverage<'a> {
         checkpoint: &Checkpoint,
     ) -> Result<Vec<TopicName>, TierError> {
         let mut topics = Vec::from_iter(&checkpoint.topics);
-        topics.retain(|topic| self.uploading.get(&series).is_none_or(|ids| ids.contains(&topic.id)));
+        topics.retain(|topic| self.uploading.get(&series).is_none_or(|ids| ids.contains_key(&topic.id)));
         let unknown = self.unknown_partitions(&topics);
         let found: Vec<_> = stream::iter(unknown.clone())
             .map(|(topic, index)| self.look_up(topic, index))
@@ -81,7 +86,9 @@ impl<'a> Coverage<'a> {
             .await?;
         self.partitions.extend(unknown.into_iter().zip(found));
         topics.retain(|topic| !self.covers(topic));
-        Ok(topics.into_iter().map(|topic| topic.name.clone()).collect())
+        let undeleted =
+            checkpoint.deleted_topics.iter().filter_map(|id| self.uploading.get(&series)?.get(id));
+        Ok(topics.into_iter().map(|topic| &topic.name).chain(undeleted).cloned().collect())
     }
 
     /// The partitions that had records to upload, and were not looked up yet.

@@ -49,7 +49,12 @@ fn taken(offsets: &[(&str, i64)], output_end: i64) -> Checkpoint {
     let input = CheckpointTopic { id: INPUT, name: name("input"), groups: groups(offsets), ends: Vec::new() };
     let output =
         CheckpointTopic { id: OUTPUT, name: name("output"), groups: groups(&[]), ends: vec![Some(end)] };
-    Checkpoint { taken_at: Timestamp(0), topics: vec![input, output], unsaved_topics: BTreeSet::new() }
+    Checkpoint {
+        taken_at: Timestamp(0),
+        topics: vec![input, output],
+        unsaved_topics: BTreeSet::new(),
+        deleted_topics: BTreeSet::new(),
+    }
 }
 
 struct Bucket {
@@ -225,4 +230,16 @@ async fn restored_groups_survive_a_loss_before_the_first_whole_checkpoint() {
     assert_eq!(bucket.offsets().await, [20]);
     bucket.save(taken(&[], 0), false).await;
     assert!(bucket.offsets().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_checkpoint_without_a_topic_that_was_undeleted_later_is_not_covered() {
+    let mut bucket = Bucket::with_progress().await;
+    let mut checkpoint = taken(&[("g", 30)], 30);
+    checkpoint.topics.pop();
+    checkpoint.deleted_topics.insert(OUTPUT);
+    bucket.save(checkpoint, false).await;
+    assert_eq!(bucket.offsets().await, [30]);
+    bucket.save(taken(&[("g", 30)], 30), false).await;
+    assert_eq!(bucket.offsets().await, [20]);
 }

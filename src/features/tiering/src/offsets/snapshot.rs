@@ -56,7 +56,9 @@ impl Snapshot {
 
         let unsaved = image.topics().filter(|topic| !topic.internal && !is_uploading(topic));
         let unsaved_topics = unsaved.map(|topic| topic.name.clone()).collect();
-        let checkpoint = Checkpoint { taken_at, topics: Vec::new(), unsaved_topics };
+        let deleted = image.deleted_topics().filter(|deleted| deleted.topic.uses_tier());
+        let deleted_topics = deleted.map(|deleted| deleted.topic.id).collect();
+        let checkpoint = Checkpoint { taken_at, topics: Vec::new(), unsaved_topics, deleted_topics };
         let mut snapshot = Snapshot { image: Arc::clone(&image), checkpoint, before: before.clone(), gaps };
         for topic in image.topics().filter(|topic| topic.uses_tier()) {
             let mut groups = offsets.remove(&topic.id).unwrap_or_default();

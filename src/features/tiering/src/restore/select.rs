@@ -262,10 +262,21 @@ fn latest_generation(mut topics: Vec<&Candidate>) -> Vec<&Candidate> {
     // The caller most likely means these, and must learn that they need an election instead.
     prefer(&mut topics, |topic| topic.relation == Relation::OwnWithoutDisks);
     prefer(&mut topics, |topic| !topic.is_own());
+    let deleted = Vec::from_iter(topics.iter().copied().filter(|topic| topic.stored.is_deleted));
     prefer(&mut topics, |topic| !topic.stored.is_deleted);
     let continued =
         BTreeSet::from_iter(topics.iter().copied().map(|topic| (Origin::of(topic.id), &topic.stored.name)));
     topics.retain(|topic| !continued.contains(&(topic.origin(), &topic.stored.name)));
+    // A later generation with other records was deleted, so the caller must choose.
+    let live = topics.iter().copied().filter(|topic| !topic.stored.is_deleted);
+    let sizes =
+        BTreeMap::from_iter(live.map(|topic| ((topic.origin(), &topic.stored.name), topic.stored.bytes)));
+    for later in deleted {
+        let source_size = sizes.get(&(Origin::of(later.id), &later.stored.name));
+        if source_size.is_some_and(|bytes| *bytes != later.stored.bytes) {
+            topics.push(later);
+        }
+    }
     topics
 }
 
@@ -306,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_generation_is_not_passed_over_but_a_deleted_one_is() {
+    fn an_unreadable_generation_is_not_passed_over_but_an_unchanged_deleted_one_is() {
         let first = topic("a", "t", None);
         let mut unreadable = topic("b", "", Some(&first));
         unreadable.stored.error = Some(v1::Error::default());
@@ -314,6 +325,8 @@ mod tests {
         let mut deleted = topic("b", "t", Some(&first));
         deleted.stored.is_deleted = true;
         check(&[&first, &deleted], Some("a"), Some("a"));
+        deleted.stored.bytes += 1;
+        check(&[&first, &deleted], None, None);
     }
 
     #[test]
