@@ -77,17 +77,17 @@ fn stored_seed(bug: Bug) -> Plan {
     let without_safeguards = |seed| Plan { safeguards_disabled: true, ..with_safeguards(seed) };
     match bug {
         Bug::MarkerBeforeDecision => without_safeguards(22),
-        Bug::WriteWithoutJoining => without_safeguards(17),
+        Bug::WriteWithoutJoining => without_safeguards(10),
         Bug::NextMarkerDecides => without_safeguards(15),
         Bug::MoveBeforeGivenBack => without_safeguards(9),
         Bug::AckBeforeSync => without_safeguards(8),
         Bug::UnfencedOwner => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => without_safeguards(3),
-        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::LostMarkerStays => {
+        Bug::NoDeduplication | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::LostMarkerStays => {
             without_safeguards(2)
         }
-        Bug::TopicKnownByName => with_safeguards(4),
+        Bug::TopicKnownByName => with_safeguards(14),
         _ => without_safeguards(1),
     }
 }
