@@ -15,9 +15,11 @@ mod repair;
 mod replica;
 mod restore;
 mod rights;
+mod saved_ids;
 mod validate;
 mod workers;
 
+use parking_lot::Mutex;
 use replica::{Replica, Snapshot, Written, unknown_outcome};
 use rights::SubjectRights;
 use std::sync::Arc;
@@ -64,6 +66,8 @@ pub struct Schemas {
     /// Writes have workers of their own, so that they never wait for readers.
     validators: Arc<Semaphore>,
     saves: backup::Saves,
+    /// The coordinator's generation in which the ids were last compared with the object store.
+    compared_generation: Mutex<Option<u64>>,
 }
 
 impl Schemas {
@@ -80,6 +84,7 @@ impl Schemas {
             decoders: Arc::new(Semaphore::new(RECORD_WORKERS)),
             validators: Arc::new(Semaphore::new(RECORD_WORKERS)),
             saves: backup::Saves::default(),
+            compared_generation: Mutex::default(),
         }
     }
 
@@ -253,11 +258,8 @@ impl Schemas {
                     turn = Some(timeout_at(until, self.changing.acquire()).await.map_err(|_| busy())?);
                 }
                 // If this skips ids, the write fails, and the change is planned again.
-                if base.position.is_some()
-                    && base.registry.highest_id() == 0
-                    && records.iter().any(adds_schema)
-                {
-                    self.skip_ids_of_saved_registries(caller).await?;
+                if records.iter().any(adds_schema) {
+                    self.skip_saved_ids(caller, &base).await?;
                 }
                 match self.replica.write(caller, &base, records).await? {
                     Written::Yes(_) => return Ok(answer),

@@ -1,23 +1,18 @@
-//! Restores the schemas of other clusters, and keeps their ids free until then.
+//! Restores the schemas of other clusters.
 
 use crate::Schemas;
-use crate::copies::{SavedRegistry, check_never_saved, storage_error};
+use crate::copies::SavedRegistry;
 use crate::replica::Snapshot;
 use crate::rights::SubjectRights;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::{MAX_FREELY_IMPORTED_ID, SUBJECT_SUFFIXES};
+use thalweg_core::access::SUBJECT_SUFFIXES;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_schema::{Change, Draft, Registry, RestoreWarnings, Rights};
-use thalweg_tier::schemas::SavedCopy;
-use thalweg_tier::topics;
 
-/// How long the first registration of a cluster waits for the object store.
-const FIRST_ID_WAIT: Duration = Duration::from_secs(5);
 /// The most ids that a warning names because one cluster has used them twice.
 const MAX_REUSED_IDS: usize = 20;
 
@@ -88,54 +83,6 @@ impl Schemas {
             };
             self.skip_ids(caller, last).await
         })
-    }
-
-    /// Lets an empty registry begin above the ids of all registries in the object store. Producers can reach a
-    /// new cluster before its restore.
-    pub(crate) async fn skip_ids_of_saved_registries(&self, caller: &Caller) -> Result<(), ApiError> {
-        let Some(tier) = self.local.engine.replicas.tier() else { return Ok(()) };
-        if !self.replica.keeps_history() {
-            return Ok(());
-        }
-        let last = match tokio::time::timeout(FIRST_ID_WAIT, self.last_id_in_store(tier)).await {
-            Ok(Ok(0)) => return Ok(()),
-            Ok(Ok(last)) => last,
-            Ok(Err(error)) => self.guess_last_id(&error.message),
-            Err(_) => self.guess_last_id("the object store does not answer"),
-        };
-        self.skip_ids(caller, last).await
-    }
-
-    /// The highest id that a cluster with a saved registry may have used, or 0.
-    async fn last_id_in_store(&self, tier: &BrokerTier) -> Result<i32, ApiError> {
-        let mut last = 0;
-        for owner in topics::owners(tier.objects()).await.map_err(storage_error)? {
-            let copies = SavedCopy::list(tier.objects(), &owner).await.map_err(storage_error)?;
-            let Some(newest) = copies.last() else {
-                if let Err(error) = check_never_saved(tier, &owner).await {
-                    last = last.max(self.guess_last_id(&error.message));
-                }
-                continue;
-            };
-            last = last.max(match self.load(tier, newest).await? {
-                // This registry may have been saved before its first schema.
-                Ok(copy) if copy.highest_id() == 0 && owner == tier.owner() => 0,
-                // An import into one cluster must not use up the ids of all others.
-                Ok(copy) => copy.highest_possible_id().min(MAX_FREELY_IMPORTED_ID),
-                Err(error) => self.guess_last_id(&error.to_string()),
-            });
-        }
-        Ok(last)
-    }
-
-    fn guess_last_id(&self, cause: &str) -> i32 {
-        let last = Registry::highest_unknown_id(self.context.clock.now());
-        tracing::warn!(
-            cause,
-            last,
-            "the saved schemas cannot be read; the ids that they may have are skipped"
-        );
-        last
     }
 }
 

@@ -4,11 +4,12 @@ use crate::{Cluster, LONG, STRING, VALID, plain, tier_in};
 use std::collections::BTreeMap;
 use std::fs;
 use tempfile::TempDir;
-use thalweg_cluster_logs::testing::client;
+use thalweg_cluster_logs::testing::{MemoryBroker, client};
 use thalweg_core::ErrorCode;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::{ApiError, v1};
 use thalweg_registry::Schemas;
+use thalweg_tier::StoreLocation;
 use thalweg_tier::schemas::SavedCopy;
 use tokio::time::{Instant, sleep};
 
@@ -155,4 +156,25 @@ async fn a_copy_whose_id_was_used_again_is_kept_and_reported() {
     let error = cluster.maintain(&tier).await.unwrap_err();
     assert!(error.message.contains(&format!("{} has for the id 1", first.key)), "{error}");
     assert_eq!(copies(&tier).await[0], first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_schema_after_a_return_to_a_snapshot_gets_no_saved_id() {
+    let folder = TempDir::new().unwrap();
+    let tier = tier_in(&folder);
+    let objects = StoreLocation::Folder(folder.path().to_owned()).open().unwrap();
+    let cluster = Cluster::of(MemoryBroker::start_with_store("old", objects).await);
+    assert_eq!(cluster.register("a", STRING).await.unwrap(), 1);
+    cluster.schemas.save(&tier).await.unwrap();
+    let snapshot = cluster.coordinator.log.lock().records.clone();
+
+    cluster.coordinator.log.lock().restarts += 1;
+    assert_eq!(cluster.register("b", LONG).await.unwrap(), 2, "a restart skips no ids");
+    cluster.schemas.save(&tier).await.unwrap();
+
+    cluster.lose_log(0);
+    cluster.coordinator.log.lock().records = snapshot;
+    assert!(cluster.register("c", r#""int""#).await.unwrap() > 100_002);
+    cluster.maintain(&tier).await.unwrap();
+    assert_eq!(cluster.text_of(2).await.unwrap(), LONG);
 }

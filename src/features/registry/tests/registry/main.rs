@@ -38,7 +38,10 @@ struct Cluster {
 impl Cluster {
     /// A cluster without a registry. Its topic `t` validates values.
     async fn start() -> Cluster {
-        let broker = MemoryBroker::start().await;
+        Cluster::of(MemoryBroker::start().await)
+    }
+
+    fn of(broker: MemoryBroker) -> Cluster {
         broker.create_topic("t", 1, &[("value.schema.validation", "full")]);
         let coordinator =
             Arc::new(Coordinator { context: broker.local().context(), log: Default::default() });
