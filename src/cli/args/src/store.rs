@@ -65,7 +65,7 @@ pub struct StoreRestoreArgs {
     /// Restore a topic although some of its objects cannot be read. Readers stop at these
     #[arg(long, env = "THALWEG_ALLOW_MISSING", value_parser = FalseyValueParser::new())]
     pub allow_missing: bool,
-    /// Restore a topic although records exceed its retention, and expire at once
+    /// Restore a topic although all records exceed its retention, and expire at once
     #[arg(long, env = "THALWEG_ALLOW_EXPIRY", value_parser = FalseyValueParser::new())]
     pub allow_expiry: bool,
     /// Take the last saved offsets. Groups repeat less work, but do not write their lost output again

@@ -181,7 +181,8 @@ impl TopicPlan {
         }
     }
 
-    /// Reports the records that would expire at once. A limit that the request sets counts as consent.
+    /// Warns of records that would expire at once. If that is all of them, the restore needs consent: a limit
+    /// that the request sets, or `allow_expiry`.
     fn check_retention(&mut self, config: &TopicConfig, request: &Request, now: Moment) {
         if !config.cleanup_policy.delete {
             return;
@@ -190,8 +191,11 @@ impl TopicPlan {
         let by_size = Retention { millis: None, bytes: config.retention_bytes };
         for (setting, retention) in [("retention.ms", by_time), ("retention.bytes", by_size)] {
             let mut expired = 0_u64;
+            let mut keeps_records = false;
             for (manifest, findings) in self.manifests.iter().zip(&mut self.findings) {
-                let offsets = retention.start(manifest, 0, now).get().abs_diff(manifest.start().get());
+                let start = retention.start(manifest, 0, now);
+                keeps_records |= start < manifest.end();
+                let offsets = start.get().abs_diff(manifest.start().get());
                 findings.expired_offsets = findings.expired_offsets.max(offsets);
                 expired = expired.saturating_add(offsets);
             }
@@ -199,7 +203,7 @@ impl TopicPlan {
                 continue;
             }
             let records = format!("the records at {expired} offsets exceed its {setting}");
-            if request.allow_expiry || request.configs.contains_key(setting) {
+            if keeps_records || request.allow_expiry || request.configs.contains_key(setting) {
                 self.warnings.push(format!("{records}, and expire at once"));
             } else {
                 let message = format!(

@@ -89,17 +89,22 @@ async fn all_problems_are_found_before_the_first_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_record_expires_without_consent_and_a_warning() {
+async fn expiring_records_cause_a_warning_and_need_consent_if_none_would_remain() {
     let (_folder, new) = disaster().await;
     let by_size =
         run(&new, Request { configs: setting("retention.bytes", "1"), validate_only: true, ..all() }).await;
     assert!(by_size.topics[0].warnings[0].contains("2 offsets exceed its retention.bytes"), "{by_size:?}");
 
     tokio::time::sleep(Duration::from_secs(450)).await;
+    let by_time = run(&new, Request { validate_only: true, ..all() }).await;
+    assert_eq!(by_time.error, None);
+    assert!(by_time.topics[0].warnings[0].contains("2 offsets exceed its retention.ms"), "{by_time:?}");
+
+    tokio::time::sleep(Duration::from_secs(250)).await;
     assert_eq!(refusals(&run(&new, all()).await), ["allow_expiry"]);
     let restored = run(&new, Request { allow_expiry: true, ..all() }).await;
     assert_eq!(states(&restored), [RestoreState::Restored; 2]);
-    assert_eq!(restored.topics[0].partitions[0].expired_offset_count, 2);
+    assert_eq!(restored.topics[0].partitions[0].expired_offset_count, 3);
 }
 
 #[tokio::test(start_paused = true)]
