@@ -84,8 +84,7 @@ fn drive(plan: &Plan) -> Outcome {
             break;
         }
         now += crate::cluster::TICK;
-        // A checkpoint does not know the output in a topic that is set aside.
-        if now >= next_restore && plan.profile != Profile::Restores {
+        if now >= next_restore {
             restores.extend(cluster.plan_restore(now));
             next_restore += RESTORE_EVERY;
         }

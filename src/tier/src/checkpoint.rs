@@ -31,6 +31,21 @@ pub struct Checkpoint {
     /// The deleted topics that used the store and can still be undeleted. Their ends are unknown.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub deleted_topics: BTreeSet<TopicId>,
+    /// The topics that recovered metadata lacks, as a whole or in part. Their ends are unknown too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_topics: Vec<LostTopic>,
+    /// Whether the descriptions of topics could not be replaced, so that their offsets are older than these.
+    #[serde(default)]
+    pub has_stale_descriptions: bool,
+}
+
+/// A topic that the store or a broker has, but the metadata has lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostTopic {
+    /// The id.
+    pub id: TopicId,
+    /// Its name, if it has used the store and is still set aside. Otherwise it may have been given up.
+    pub set_aside_as: Option<TopicName>,
 }
 
 /// One topic of a [`Checkpoint`].
@@ -109,6 +124,8 @@ impl Checkpoint {
         self.topics == other.topics
             && self.unsaved_topics == other.unsaved_topics
             && self.deleted_topics == other.deleted_topics
+            && self.lost_topics == other.lost_topics
+            && self.has_stale_descriptions == other.has_stale_descriptions
     }
 
     /// The topics that upload their new records.

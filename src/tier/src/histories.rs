@@ -26,6 +26,9 @@ pub enum Users {
     /// An earlier leadership of this history has written its mark a short time ago. It may be an idle
     /// original, beside which this cluster is a copy.
     NotKnownYet,
+    /// No other history is seen, but the store refuses to renew marks. So they prove too little for
+    /// replacing or deleting objects.
+    Unmarked,
     /// Another history has used the folder, until a user claims it.
     Others,
 }
@@ -72,6 +75,31 @@ impl Marker {
         self.previous = find_own(&marks);
         find_users(store, image, &own, marks, quiet).await
     }
+}
+
+/// Looks at the other marks after the store has refused to overwrite this history's. Fails without that mark,
+/// because others could not see this history. With `is_contested`, a second mark tells them of the conflict.
+pub async fn users_without_marking(
+    store: &dyn ObjectStore,
+    owner: &str,
+    image: &MetadataImage,
+    is_contested: bool,
+) -> Result<Users, TierError> {
+    let own = key(owner, image);
+    let mut marks = list(store, owner).await?;
+    if !marks.iter().any(|mark| mark.location == own) {
+        return Err(TierError::Missing(own));
+    }
+    let second = folder(owner).join(format!("{}-contested", name(image.position(), image)));
+    let has_second = marks.iter().any(|mark| mark.location == second);
+    marks.retain(|mark| mark.location != second);
+    if find_users(store, image, &own, marks, Duration::MAX).await? != Users::Others {
+        return Ok(Users::Unmarked);
+    }
+    if is_contested && !has_second {
+        put_checked(store, &second, CONTESTED.to_be_bytes().to_vec()).await?;
+    }
+    Ok(Users::Others)
 }
 
 /// Reads all marks but `own`, and deletes the old ones of this history.

@@ -1,8 +1,11 @@
 //! Running consumers get their saved offsets, in the same cluster and in a new one.
 
 use super::*;
-use crate::harness::RunningCommand;
+use crate::harness::{RunningCommand, StoreFault, StoreProxy, copy_folder};
+use crate::schemas::{numbered, register};
+use std::collections::HashSet;
 use std::fs;
+use thalweg_core::batch::BatchIter;
 
 /// A cluster whose store has 100 records of `t`, and the group `g` at 60.
 fn with_saved_group(store: &Store) -> Cluster {
@@ -117,4 +120,123 @@ fn an_offset_without_an_epoch_skips_no_record_from_after_an_unclean_election() {
     let new = start(&store, 1);
     new.cli(&["cluster", "store", "restore", "t"]).run().ok();
     assert_reads(&mut join(&new), 200..220);
+}
+
+/// Waits until the newest checkpoint is whole, and has all these texts.
+#[track_caller]
+fn await_checkpoint(store: &Store, texts: &[&str]) {
+    let folder = store.objects("log")[0].ancestors().nth(3).unwrap().join("checkpoints");
+    eventually(&format!("a checkpoint has {texts:?}"), || {
+        let newest = fs::read_dir(&folder).ok()?.flatten().map(|entry| entry.path()).max()?;
+        let content = String::from_utf8_lossy(&fs::read(&newest).ok()?).into_owned();
+        (newest.to_str()?.ends_with("whole") && texts.iter().all(|text| content.contains(text))).then_some(())
+    });
+}
+
+fn move_group(cluster: &Cluster, offset: &str) {
+    cluster
+        .cli(&["group", "reset-offsets", "g", "--topic", "t", "--to-offset", offset, "--execute"])
+        .run()
+        .ok();
+}
+
+/// Restores `t` in a new cluster, and returns the first record that `g` reads there.
+fn restored_offset(store: &Store, old: &Cluster) -> i64 {
+    let id = old.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+    let new = start(store, 1);
+    new.cli(&["cluster", "store", "restore", "t", "--from-cluster", &id]).run().ok();
+    new.cli(&["consume", "t", "--group", "g", "-n", "1"]).run().ok().text().trim().parse().unwrap()
+}
+
+#[test]
+#[ignore = "slow"]
+fn output_that_was_set_aside_holds_a_group_back_until_it_is_uploaded() {
+    let store = Store::folder();
+    let mut old = with_saved_group(&store);
+    let folder = old.controller_dir(1);
+    let backup = tempfile::tempdir().unwrap();
+    old.controller(1).stop();
+    copy_folder(&folder, backup.path());
+    old.controller(1).start();
+    old.create_topic("output", 1, &["remote.storage.enable=true"]);
+    old.cli(&["produce", "output"]).input("result\n").run().ok();
+    move_group(&old, "80");
+    await_checkpoint(&store, &[r#""offset":80"#]);
+    let_rounds_pass(1);
+    old.controller(1).stop();
+    copy_folder(backup.path(), &folder);
+    old.controller(1).start();
+    await_problem(&old, "thalweg cluster store claim");
+    old.cli(&["cluster", "store", "claim"]).run().ok();
+    await_checkpoint(&store, &[r#""set_aside_as":"output""#]);
+    assert_eq!(restored_offset(&store, &old), 60);
+
+    old.cli(&["cluster", "set-aside", "restore", "output"]).run().ok();
+    await_checkpoint(&store, &[r#""name":"output""#]);
+    assert_eq!(restored_offset(&store, &old), 60);
+
+    alter(&old, "output", &AT_ONCE);
+    eventually("the output is uploaded", || {
+        (offset(old.endpoint(1), "output", 0, OffsetSpec::EarliestLocal)? == 1).then_some(())
+    });
+    assert_eq!(restored_offset(&store, &old), 80);
+}
+
+#[test]
+#[ignore = "slow"]
+fn dropped_offsets_and_schemas_return_by_themselves() {
+    let store = Store::folder();
+    let mut cluster = with_saved_group(&store);
+    let id = register(cluster.cli(&[]), "s", &numbered(1));
+    // Schemas are saved before each upload.
+    histories::upload(&cluster, 100..101);
+    cluster.coordinator(1).stop();
+    cluster.broker(1).stop();
+    for (topic, partition) in [("__consumer_offsets", 0), ("__consumer_offsets", 1), ("__schemas", 0)] {
+        for segment in segments(&cluster.broker_dir(1), topic, partition) {
+            let mut bytes = fs::read(&segment).unwrap();
+            let sizes = Vec::from_iter(BatchIter::new(&bytes).map(|batch| batch.unwrap().bytes.len()));
+            let mut end = 0;
+            for size in sizes {
+                end += size;
+                bytes[end - 1] ^= 1;
+            }
+            fs::write(&segment, bytes).unwrap();
+        }
+    }
+    cluster.broker(1).set_flag("--drop-damaged-records", "__consumer_offsets,__schemas");
+    cluster.broker(1).start();
+    cluster.coordinator(1).start();
+    assert_reads(&mut join(&cluster), 60..101);
+    eventually("the schema is back", || {
+        (cluster.cli(&["schema", "show", "s"]).run().code == 0).then_some(())
+    });
+    assert!(register(cluster.cli(&[]), "other", &numbered(2)) > id + 100_000);
+    await_health(&cluster);
+    assert!(cluster.broker(1).log().contains("damaged records are dropped"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_bucket_that_refuses_overwrites_gets_new_offsets() {
+    let mut store = Store::s3();
+    let proxy = StoreProxy::before(&mut store);
+    let old = with_saved_group(&store);
+    let id = old.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+    let immutable =
+        StoreFault::error(409, "BlobImmutableDueToPolicy", "The blob is immutable due to a policy.");
+    let mut written = HashSet::new();
+    proxy.inject(move |request| {
+        let is_old = request.path.contains(&id) && !request.path.contains("/checkpoints/");
+        let overwrites = request.method == "PUT" && (is_old || !written.insert(request.path.clone()));
+        (overwrites || request.query == "delete").then_some(immutable)
+    });
+    await_problem(&old, "cannot check who uses its folder");
+    let checkpoints =
+        || proxy.count(|request| request.method == "PUT" && request.path.contains("/checkpoints/"));
+    eventually("a checkpoint says that the description is stale", || (checkpoints() > 0).then_some(()));
+    let before = checkpoints();
+    move_group(&old, "80");
+    eventually("the new offset is saved", || (checkpoints() > before).then_some(()));
+    assert_eq!(restored_offset(&store, &old), 80);
 }

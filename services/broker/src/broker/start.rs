@@ -341,7 +341,7 @@ fn spawn_tasks(
         parts.engine.bulk_reads.start_monitor();
     }
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
-    supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
+    supervisor.spawn_critical("repair", repair::repair_logs(parts.tier_context()));
     if parts.engine.replicas.tier().is_some() {
         supervisor.spawn_critical("tier", tier::run(parts.tier_context()));
     }

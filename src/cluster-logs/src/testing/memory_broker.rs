@@ -51,7 +51,7 @@ impl MemoryBroker {
         );
         broker.supervisor.spawn_critical("housekeeping", housekeeping);
         // A restored partition leads only after the repair has moved its log to the end of the tier.
-        broker.supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(engine)));
+        broker.supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&broker.local.tier)));
         broker.supervisor.spawn_critical("tier", tier::run(Arc::clone(&broker.local.tier)));
         broker
     }

@@ -225,6 +225,7 @@ impl Command {
             Command::Tier(TierChange::OffsetsRestored(_) | TierChange::OffsetsRecovered { .. }) => {
                 AWAITED_OFFSETS_LEVEL
             }
+            Command::Tier(TierChange::RecordsDropped(_)) => SHARD_LOSS_LEVEL,
             Command::Tier(_) => TIER_LEVEL,
             Command::Deletion(_) => UNDELETE_LEVEL,
             Command::RestoreAccess(_) => ACCESS_RESTORE_LEVEL,

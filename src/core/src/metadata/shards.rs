@@ -28,6 +28,9 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The internal topic with the schema registry. It has one partition.
 pub const SCHEMAS_TOPIC: &str = "__schemas";
 
+/// The internal topics whose state is saved in the object store.
+pub const SAVED_TOPICS: [&str; 2] = [OFFSETS_TOPIC, SCHEMAS_TOPIC];
+
 /// The internal topic with the delayed records. The leaders of its partitions serve it, and no coordinator.
 pub const DELAYED_TOPIC: &str = "__delayed";
 

@@ -1,7 +1,7 @@
 //! The metadata about the records of a partition in the object store (ADR 49).
 
 use super::command::{BrokerRef, CreateTopic};
-use crate::{LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId};
+use crate::{LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 /// Names one manifest: the list of a partition's segments in the store.
@@ -99,6 +99,8 @@ pub enum TierChange {
         /// The last loss that the broker knew. After a later one, the groups still wait.
         lost_at: MetadataVersion,
     },
+    /// A replica is about to give up damaged records of a shard, whose saved state must then be restored.
+    RecordsDropped(TopicPartition),
 }
 
 /// The leader of a partition in one epoch.

@@ -1,11 +1,12 @@
 //! [`Backups`]: saves the descriptions of topics, and a checkpoint with the offsets of their groups.
 
+use crate::duty::Round;
 use crate::offsets::{Snapshot, save_checkpoint};
 use crate::{AT_ONCE, Tiering, api_error};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use thalweg_core::TopicId;
-use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::metadata::TopicImage;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_tier::TierError;
@@ -31,17 +32,19 @@ struct Version {
 }
 
 impl Backups {
-    /// Saves what has changed or vanished. Without `may_replace`, only the descriptions that the object store
-    /// lacks. After a failure, it saves the rest and then returns the error.
+    /// Saves what has changed or vanished, as far as the round allows. After a failure, it saves the rest
+    /// and then returns the error.
     pub async fn save(
         &mut self,
         tiering: &Tiering,
         tier: &BrokerTier,
-        image: &MetadataImage,
-        may_replace: bool,
+        round: &Round,
     ) -> Result<(), ApiError> {
-        let mut snapshot = Snapshot::take(tiering, image).await?;
-        let checkpoint = if may_replace { save_checkpoint(tier, &mut snapshot).await } else { Ok(()) };
+        let mut snapshot = Snapshot::take(tiering, &round.image).await?;
+        let may_replace = round.may_replace();
+        snapshot.checkpoint.has_stale_descriptions = !may_replace;
+        let checkpoint =
+            if round.may_add_checkpoint() { save_checkpoint(tier, &mut snapshot).await } else { Ok(()) };
         let descriptions = self.save_descriptions(tier, &snapshot, may_replace).await;
         checkpoint.and(descriptions).map_err(api_error)?;
         snapshot.check()

@@ -22,6 +22,11 @@ pub struct Round {
 impl Round {
     /// Whether saved state may be replaced. Otherwise it may belong to another user of the folder.
     pub fn may_replace(&self) -> bool {
+        matches!(self.users, Some(Users::OnlyThis | Users::NotKnownYet))
+    }
+
+    /// Whether a checkpoint may be added. It replaces nothing, but a restore prefers it to earlier ones.
+    pub fn may_add_checkpoint(&self) -> bool {
         self.users.is_some_and(|users| users != Users::Others)
     }
 }

@@ -34,7 +34,7 @@ const CHECKING: Work = Work { name: "object store", consequence: "the check of t
 const MARKING: Work = Work {
     name: "users of the object store",
     consequence: "the broker cannot check who uses its folder in the object store, so no object is deleted and \
-        the offsets of groups are not saved",
+        the saved settings and offsets can be out of date",
 };
 const SAVING_TOPICS: Work = Work {
     name: "topics in the object store",
@@ -140,7 +140,7 @@ impl Tiering {
                 let image = self.local.engine.metadata.snapshot();
                 let users = self.find_users(tier, &image, &mut marker, &mut contested_rounds).await;
                 rounds.publish(Some(Round { begun, image, users }));
-                if let Some(users) = users {
+                if let Some(users) = users.filter(|users| *users != Users::Unmarked) {
                     tier.set_only_user(users == Users::OnlyThis, begun);
                     let pause = tier.long_interval() - tier.interval();
                     let _ = tokio::time::timeout(pause, rounds.retry_requested()).await;
@@ -163,7 +163,14 @@ impl Tiering {
         let is_contested = *contested_rounds >= CONTESTED_ROUNDS;
         let marked = marker.mark(tier.objects(), tier.owner(), image, is_contested, quiet).await;
         tier.report(MARKING, "", &marked);
-        let users = marked.ok()?;
+        let users = match marked {
+            Err(TierError::Refused(_)) => {
+                histories::users_without_marking(tier.objects(), tier.owner(), image, is_contested)
+                    .await
+                    .ok()?
+            }
+            marked => marked.ok()?,
+        };
         *contested_rounds = if users == Users::Others { contested_rounds.saturating_add(1) } else { 0 };
         let problems = &self.local.engine.problems;
         if *contested_rounds >= CONTESTED_ROUNDS {
@@ -182,7 +189,7 @@ impl Tiering {
         loop {
             let mut has_passed = false;
             while let Some(round) = duty.next().await {
-                if !has_passed || round.users.is_none() {
+                if !has_passed || matches!(round.users, None | Some(Users::Unmarked)) {
                     let checked = check(tier, self.local.engine.me).await;
                     has_passed = checked.is_ok();
                     duty.finish(&checked);
@@ -195,7 +202,7 @@ impl Tiering {
         loop {
             let mut backups = Backups::default();
             while let Some(round) = duty.next().await {
-                duty.finish(&backups.save(self, tier, &round.image, round.may_replace()).await);
+                duty.finish(&backups.save(self, tier, &round).await);
             }
         }
     }

@@ -17,12 +17,13 @@ mod scan;
 mod scan_counts;
 mod segments;
 pub mod serve;
+mod shard_loss;
 
 pub use scan::scan;
 pub use scan_counts::ScanCounts;
 
-use crate::engine::Engine;
 use crate::replicas::Partition;
+use crate::tier::TierContext;
 use futures_util::{StreamExt, stream};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -38,7 +39,8 @@ const AT_ONCE: usize = 8;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Repairs logs as long as the broker runs.
-pub async fn repair_logs(engine: Arc<Engine>) {
+pub async fn repair_logs(context: Arc<TierContext>) {
+    let engine = &context.engine;
     let found = Arc::new(Notify::new());
     let notify = Arc::clone(&found);
     engine.replicas.logs().on_damage(Arc::new(move || notify.notify_one()));
@@ -50,7 +52,7 @@ pub async fn repair_logs(engine: Arc<Engine>) {
         let logs = engine.replicas.logs();
         // An open log may lack its end although its partition is not served yet. So also ask the log manager.
         let is_lacking = (logs.is_damaged() || logs.is_unconfirmed())
-            && (!round(&engine, &mut since).await || logs.is_unconfirmed());
+            && (!round(&context, &mut since).await || logs.is_unconfirmed());
         tokio::select! {
             () = found.notified() => {}
             // The leader may have changed, or another replica may be reachable again.
@@ -62,21 +64,21 @@ pub async fn repair_logs(engine: Arc<Engine>) {
 }
 
 /// Tries to repair every log that lacks records. Returns whether all logs are complete.
-async fn round(engine: &Arc<Engine>, since: &mut HashMap<TopicPartition, Instant>) -> bool {
-    let mut served = engine.replicas.served();
+async fn round(context: &Arc<TierContext>, since: &mut HashMap<TopicPartition, Instant>) -> bool {
+    let mut served = context.engine.replicas.served();
     served.retain(|partition| is_lacking(partition));
     since.retain(|name, _| served.iter().any(|partition| partition.topic_partition() == name));
     let now = Instant::now();
     let work = served.into_iter().map(|partition| {
         let begun = *since.entry(partition.topic_partition().clone()).or_insert(now);
-        repair(Arc::clone(engine), partition, begun)
+        repair(Arc::clone(context), partition, begun)
     });
     let work: Vec<_> = work.collect();
     let done: Vec<bool> = stream::iter(work).buffer_unordered(AT_ONCE).collect().await;
     if done.iter().any(|done| !done) {
         return false;
     }
-    let logs = Arc::clone(engine.replicas.logs());
+    let logs = Arc::clone(context.engine.replicas.logs());
     let forgotten = blocking::run(move || {
         logs.forget_repaired();
         !logs.is_damaged()
@@ -88,10 +90,10 @@ fn is_lacking(partition: &Partition) -> bool {
     !partition.is_retired() && (!partition.log().may_lead() || !partition.log().damaged().is_empty())
 }
 
-async fn repair(engine: Arc<Engine>, partition: Arc<Partition>, begun: Instant) -> bool {
+async fn repair(context: Arc<TierContext>, partition: Arc<Partition>, begun: Instant) -> bool {
     // Replace damaged segments first, because another replica may read them to copy the log's end.
-    let whole = segments::replace_damaged(&engine, &partition, begun).await;
-    let is_complete = log_end::complete(&engine, &partition, begun).await;
+    let whole = segments::replace_damaged(&context, &partition, begun).await;
+    let is_complete = log_end::complete(&context.engine, &partition, begun).await;
     // A lost end may have become a missing segment.
     is_complete && whole && partition.log().damaged().is_empty()
 }

@@ -1,11 +1,13 @@
 //! Replaces closed segments that are damaged or missing with a copy from other replicas, or from the object store.
 
 use super::other_replicas::{self, CHUNK_BYTES};
+use super::shard_loss;
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::read::tier::read_once;
 use crate::replicas::HandOverReason;
 use crate::replicas::Partition;
+use crate::tier::TierContext;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,8 @@ const WAIT_BEFORE_DROP: Duration = Duration::from_secs(20);
 
 /// Replaces the damaged segments of a log, one after the other. Returns whether no damage is left. `begun` is
 /// the time of the first attempt.
-pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: Instant) -> bool {
+pub async fn replace_damaged(context: &TierContext, partition: &Arc<Partition>, begun: Instant) -> bool {
+    let engine = &context.engine;
     let log = partition.log();
     let subject = partition.topic_partition().to_string();
     while let Some(damaged) = log.damaged().into_iter().next() {
@@ -38,7 +41,7 @@ pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>, b
             }
             Err(_) => return false,
         };
-        match copy(engine, partition, repair, begun).await {
+        match copy(context, partition, repair, begun).await {
             Ok(true) => {
                 partition.repaired();
                 continue;
@@ -72,11 +75,13 @@ pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>, b
 
 /// Copies one segment from the replicas that have its records. Returns whether the segment was replaced.
 async fn copy(
-    engine: &Arc<Engine>,
+    context: &TierContext,
     partition: &Arc<Partition>,
     repair: SegmentRepair,
     begun: Instant,
 ) -> Result<bool, StorageError> {
+    let engine = &context.engine;
+    let mut has_dropped = false;
     let mut repair = Some(repair);
     let may_drop = engine.drop_damaged_records.contains(&partition.topic_partition().topic)
         && (partition.role().replicas.len() == 1 || begun.elapsed() >= WAIT_BEFORE_DROP);
@@ -89,26 +94,36 @@ async fn copy(
         if is_done(&repair) || !may_drop {
             break;
         }
-        repair = continue_alone(partition, repair).await;
+        let Some((continued, is_dropped)) = continue_alone(partition, repair).await else { return Ok(false) };
+        repair = Some(continued);
+        has_dropped |= is_dropped;
     }
     let Some(repair) = repair.filter(SegmentRepair::is_complete) else { return Ok(false) };
+    if has_dropped && let Err(error) = shard_loss::announce(context, partition.topic_partition()).await {
+        let partition = partition.topic_partition();
+        tracing::warn!(%partition, %error, "the damaged records stay until the controllers note their loss");
+        return Ok(false);
+    }
     // If the work panicked, or the process ends, the damage is still noted.
     blocking::run(move || repair.finish()).await.unwrap_or(Ok(())).map(|()| true)
 }
 
-/// Adds the next intact records of the damaged segment, or gives up the next damaged ones. `None` if the copy
-/// is lost.
-async fn continue_alone(partition: &Partition, repair: Option<SegmentRepair>) -> Option<SegmentRepair> {
+/// Adds the next intact records of the damaged segment, or gives up the next damaged ones. Also returns
+/// whether it gave up any. `None` if the copy is lost.
+async fn continue_alone(
+    partition: &Partition,
+    repair: Option<SegmentRepair>,
+) -> Option<(SegmentRepair, bool)> {
     let mut repair = repair?;
     let step = blocking::run(move || repair.continue_alone().map(|dropped| (repair, dropped)));
     let partition = partition.topic_partition();
     match step.await.ok()? {
         Ok((repair, dropped)) => {
-            if let Some(dropped) = dropped {
+            if let Some(dropped) = &dropped {
                 let (from, to) = (dropped.start.get(), dropped.end.get() - 1);
                 tracing::warn!(%partition, from, to, "damaged records are dropped, as --drop-damaged-records asks");
             }
-            Some(repair)
+            Some((repair, dropped.is_some()))
         }
         Err(error) => {
             tracing::warn!(%partition, %error, "the damaged records cannot be dropped yet");

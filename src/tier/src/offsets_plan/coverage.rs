@@ -42,6 +42,9 @@ pub(super) struct Coverage<'a> {
     uploading: BTreeMap<Series, BTreeMap<TopicId, TopicName>>,
     /// The deleted topics that are restored anyway. They count like uploading ones.
     revived: BTreeMap<TopicId, TopicName>,
+    /// The topics that are restored, that uploaded at the end of a series, or that are still set aside. A
+    /// checkpoint in which one of them was deleted or lost is not covered.
+    needed: BTreeMap<TopicId, TopicName>,
 }
 
 impl<'a> Coverage<'a> {
@@ -59,15 +62,23 @@ impl<'a> Coverage<'a> {
         }
         let deleted = sources.iter().filter(|source| source.saved.is_deleted);
         let revived = deleted.map(|source| (source.id, source.saved.name.clone())).collect();
-        Coverage { store, reader, owner, partitions, uploading: BTreeMap::new(), revived }
+        let needed = sources.iter().map(|source| (source.id, source.saved.name.clone())).collect();
+        Coverage { store, reader, owner, partitions, uploading: BTreeMap::new(), revived, needed }
     }
 
     /// Call this for each checkpoint, the newest first.
     pub fn note(&mut self, series: Series, checkpoint: &Checkpoint) {
-        self.uploading.entry(series).or_insert_with(|| {
-            let uploading = checkpoint.uploading().map(|topic| (topic.id, topic.name.clone()));
-            uploading.chain(self.revived.clone()).collect()
-        });
+        if self.uploading.contains_key(&series) {
+            return;
+        }
+        if self.uploading.is_empty() {
+            let lost = checkpoint.lost_topics.iter();
+            self.needed.extend(lost.filter_map(|topic| Some((topic.id, topic.set_aside_as.clone()?))));
+        }
+        let mut uploading = self.revived.clone();
+        uploading.extend(checkpoint.uploading().map(|topic| (topic.id, topic.name.clone())));
+        self.needed.extend(uploading.clone());
+        self.uploading.insert(series, uploading);
     }
 
     /// The topics in which the store does not cover the checkpoint.
@@ -86,9 +97,9 @@ impl<'a> Coverage<'a> {
             .await?;
         self.partitions.extend(unknown.into_iter().zip(found));
         topics.retain(|topic| !self.covers(topic));
-        let undeleted =
-            checkpoint.deleted_topics.iter().filter_map(|id| self.uploading.get(&series)?.get(id));
-        Ok(topics.into_iter().map(|topic| &topic.name).chain(undeleted).cloned().collect())
+        let lost = checkpoint.lost_topics.iter().map(|topic| &topic.id);
+        let absent = checkpoint.deleted_topics.iter().chain(lost).filter_map(|id| self.needed.get(id));
+        Ok(topics.into_iter().map(|topic| &topic.name).chain(absent).cloned().collect())
     }
 
     /// The partitions that had records to upload, and were not looked up yet.

@@ -107,6 +107,9 @@ pub async fn plan(
         for search in &mut searches {
             let Some(topic) = topics.get(&search.topic_id()) else { continue };
             is_newest_of_a_source |= !search.has_checkpoint();
+            if checkpoint.has_stale_descriptions && !search.has_checkpoint() {
+                search.ignore_description();
+            }
             search.add_newest(&topic.groups, id.is_partial);
             if !choice.is_newest && !search.is_done() {
                 open.push((search, &topic.groups));

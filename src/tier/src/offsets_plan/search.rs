@@ -12,6 +12,8 @@ pub(super) struct Search<'a> {
     source: Source<'a>,
     choice: Choice,
     has_checkpoint: bool,
+    /// Whether the description is older than the newest checkpoint.
+    is_description_stale: bool,
     /// The groups to restore, with their last saved offsets.
     newest: SavedGroups,
     /// Whether a whole checkpoint was seen. Groups that only earlier ones have were deleted.
@@ -28,6 +30,7 @@ impl<'a> Search<'a> {
             source,
             choice,
             has_checkpoint: false,
+            is_description_stale: false,
             newest: if choice.before.is_none() { source.saved.groups.clone() } else { SavedGroups::new() },
             has_all_newest: false,
             covered: BTreeMap::new(),
@@ -56,6 +59,12 @@ impl<'a> Search<'a> {
     /// Whether earlier checkpoints cannot change the result.
     pub fn is_done(&self) -> bool {
         self.has_all_newest && (self.choice.is_newest || self.has_all_covered || !self.lacks_groups())
+    }
+
+    /// Forgets the offsets of the description. Call this before the first checkpoint is added.
+    pub fn ignore_description(&mut self) {
+        self.is_description_stale = true;
+        self.newest.clear();
     }
 
     /// Adds the groups of any checkpoint.
@@ -88,8 +97,10 @@ impl<'a> Search<'a> {
     pub fn finish(mut self, initial: &SavedGroups) -> TopicOffsets {
         self.add_missing_groups(initial);
         // With `Choice::before`, groups that began later start at the first record.
-        for group in self.source.saved.groups.keys() {
-            self.newest.entry(group.clone()).or_default();
+        if self.choice.before.is_some() || !self.is_description_stale || !self.has_all_newest {
+            for group in self.source.saved.groups.keys() {
+                self.newest.entry(group.clone()).or_default();
+            }
         }
         let is_unchecked = self.choice.is_newest || (!self.has_checkpoint && initial.is_empty());
         let mut groups = BTreeMap::new();

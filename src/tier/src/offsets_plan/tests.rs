@@ -54,6 +54,8 @@ fn taken(offsets: &[(&str, i64)], output_end: i64) -> Checkpoint {
         topics: vec![input, output],
         unsaved_topics: BTreeSet::new(),
         deleted_topics: BTreeSet::new(),
+        lost_topics: Vec::new(),
+        has_stale_descriptions: false,
     }
 }
 

@@ -1,15 +1,11 @@
 //! Notes that the log of a shard may have lost records, so that brokers restore its saved state (ADR 55).
 
 use super::TopicChanges;
-use crate::group::OFFSETS_TOPIC;
 use crate::metadata::features::SHARD_LOSS_LEVEL;
 use crate::metadata::image::{MetadataImage, PartitionImage};
-use crate::metadata::shards::{SCHEMAS_TOPIC, ShardLease, shards_of};
+use crate::metadata::shards::{SAVED_TOPICS, ShardLease, shards_of};
 use crate::{PartitionId, TopicName, TopicPartition};
 use std::sync::Arc;
-
-/// The internal topics whose state is saved in the object store.
-const SAVED_TOPICS: [&str; 2] = [OFFSETS_TOPIC, SCHEMAS_TOPIC];
 
 /// Notes a possible loss, if the partition is a shard with saved state. Also renews its lease, so that only a
 /// coordinator that knows of the loss can write to the log.

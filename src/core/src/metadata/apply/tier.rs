@@ -31,6 +31,10 @@ pub(super) fn change(image: &mut MetadataImage, change: &TierChange) -> Result<R
         TierChange::OffsetsRecovered { topics, lost_at } => {
             Ok(awaited_offsets::end_recovery(image, topics, *lost_at))
         }
+        TierChange::RecordsDropped(shard) => {
+            super::shard_loss::note(image, shard);
+            Ok(Response::Done)
+        }
         TierChange::Purged(id) => {
             Arc::make_mut(&mut image.to_purge).remove(id);
             Ok(Response::Done)

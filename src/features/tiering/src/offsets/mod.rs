@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod commit;
+mod lost_topics;
 mod recover;
 mod snapshot;
 

@@ -1,5 +1,6 @@
 //! [`Snapshot`]: reads the offsets of all groups, and then the ends of all tiered partitions.
 
+use super::lost_topics::Remains;
 use crate::{AT_ONCE, GroupOffsets, Tiering, count};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,11 +42,12 @@ struct Gaps {
 }
 
 impl Snapshot {
-    /// Fails only if the controllers do not confirm the metadata. `before` must be current.
+    /// Fails only if the controllers or the object store fail. `before` must be current.
     pub async fn take(tiering: &Tiering, before: &MetadataImage) -> Result<Snapshot, ApiError> {
         let engine = &tiering.local.engine;
         let taken_at = engine.clock.now();
         let (mut offsets, mut gaps) = committed_offsets(&*tiering.groups, before).await;
+        let remains = Remains::find(&tiering.local, tiering.tier()?, CALL_TIME).await?;
         if !tiering.local.wait_for_current_metadata().await {
             let message = "the controllers do not confirm the metadata";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
@@ -58,7 +60,14 @@ impl Snapshot {
         let unsaved_topics = unsaved.map(|topic| topic.name.clone()).collect();
         let deleted = image.deleted_topics().filter(|deleted| deleted.topic.uses_tier());
         let deleted_topics = deleted.map(|deleted| deleted.topic.id).collect();
-        let checkpoint = Checkpoint { taken_at, topics: Vec::new(), unsaved_topics, deleted_topics };
+        let checkpoint = Checkpoint {
+            taken_at,
+            topics: Vec::new(),
+            unsaved_topics,
+            deleted_topics,
+            lost_topics: remains.lost_in(&image),
+            has_stale_descriptions: false,
+        };
         let mut snapshot = Snapshot { image: Arc::clone(&image), checkpoint, before: before.clone(), gaps };
         for topic in image.topics().filter(|topic| topic.uses_tier()) {
             let mut groups = offsets.remove(&topic.id).unwrap_or_default();

@@ -15,6 +15,7 @@ use thalweg_core::{ErrorCode, TopicId};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_tier::StoreLocation;
+use thalweg_tier::histories::{self, Marker, Users};
 use thalweg_tiering::{GroupOffsets, Tiering};
 
 /// The settings of a topic whose records stay on the disk during a test.
@@ -211,4 +212,21 @@ async fn an_idle_cluster_saves_only_what_has_vanished() {
     pass_rounds(5).await;
     assert_eq!(std::fs::read_dir(&checkpoints).unwrap().count(), 1);
     assert_eq!(Cluster::start("new", &folder).await.restore_from(&old).await, [10, 10]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn histories_see_each_other_without_overwriting_their_marks() {
+    let folder = TempDir::new().unwrap();
+    let store = StoreLocation::Folder(folder.path().to_owned()).open().unwrap();
+    let own = MemoryBroker::start().await.local().engine.metadata.snapshot();
+    let other = MemoryBroker::start().await.local().engine.metadata.snapshot();
+    let users = || histories::users_without_marking(&*store, "c", &own, true);
+    assert!(users().await.is_err());
+    for (image, expected) in [(&own, Users::Unmarked), (&other, Users::Others)] {
+        Marker::default().mark(&*store, "c", image, false, Duration::ZERO).await.unwrap();
+        assert_eq!(users().await, Ok(expected));
+        assert_eq!(histories::is_shared(&*store, "c").await, Ok(expected == Users::Others));
+    }
+    histories::claim(&*store, "c", &own).await.unwrap();
+    assert_eq!(users().await, Ok(Users::Unmarked));
 }
