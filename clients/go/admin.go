@@ -44,6 +44,7 @@ type Partition struct {
 // CreateTopic creates a topic. The options may be nil.
 func (c *Client) CreateTopic(ctx context.Context, name string, options *TopicOptions) error {
 	o := orZero(options)
+	c.warnOfUnitlessSettings(o.Configs)
 	// The request id lets the broker recognise a retry.
 	topic := &pb.NewTopic{Name: name, Configs: o.Configs, RequestId: rand.Text()}
 	if o.Partitions != 0 {
@@ -133,6 +134,7 @@ func (c *Client) TopicConfigs(ctx context.Context, name string) (map[string]stri
 
 // ConfigureTopic sets some settings of a topic, and brings the defaults of others back.
 func (c *Client) ConfigureTopic(ctx context.Context, name string, set map[string]string, unset ...string) error {
+	c.warnOfUnitlessSettings(set)
 	request := &pb.AlterConfigsRequest{Topic: name, Set: set, Unset: unset}
 	return c.call(ctx, c.timeout, pb.AdminService_AlterConfigs_FullMethodName, request, &pb.AlterConfigsResponse{}).orNil()
 }
@@ -173,58 +175,6 @@ func (c *Client) ResetGroup(ctx context.Context, group, topic string, to Start, 
 		err = cmp.Or(err, fromField(result.Error))
 	}
 	return err.orNil()
-}
-
-// Queue is the description of a queue.
-type Queue struct {
-	Group string
-	// Workers is the number of connected workers.
-	Workers    int
-	Partitions []QueuePartition
-	// Settings has all settings, also those that have their defaults.
-	Settings map[string]string
-}
-
-// QueuePartition counts the records of a queue in one partition by their state.
-type QueuePartition struct {
-	TopicPartition
-	Waiting, Locked, Retrying, Dead int64
-	// OldestAge is the age of the first record that is neither accepted nor dead. It is 0 if there is none.
-	OldestAge time.Duration
-	// Problem tells why records are not delivered, or not copied to the dead-letter topic. It is usually empty.
-	Problem string
-}
-
-// ConfigureQueue sets some settings of a queue, and brings the defaults of others back. It creates the queue if necessary.
-func (c *Client) ConfigureQueue(ctx context.Context, group string, set map[string]string, unset ...string) error {
-	request := &pb.ConfigureQueueRequest{GroupId: group, Set: set, Unset: unset}
-	return c.call(ctx, c.timeout, pb.QueueService_ConfigureQueue_FullMethodName, request, &pb.ConfigureQueueResponse{}).orNil()
-}
-
-// DescribeQueue returns the settings of a queue, and counts its workers and records.
-func (c *Client) DescribeQueue(ctx context.Context, group string) (*Queue, error) {
-	var answer pb.DescribeQueueResponse
-	if err := c.call(ctx, c.timeout, pb.QueueService_DescribeQueue_FullMethodName, &pb.DescribeQueueRequest{GroupId: group}, &answer); err != nil {
-		return nil, err
-	}
-	queue := &Queue{Group: group, Workers: len(answer.Workers), Settings: map[string]string{}}
-	for _, one := range answer.Settings {
-		queue.Settings[one.Name] = one.Value
-	}
-	for _, one := range answer.Partitions {
-		at, age := TopicPartition{one.Topic, one.Partition}, time.Duration(one.GetOldestAgeMs())*time.Millisecond
-		queue.Partitions = append(queue.Partitions, QueuePartition{at, one.Waiting, one.Locked, one.Retrying, one.Dead, age, one.Problem})
-	}
-	return queue, nil
-}
-
-// RetryDeadRecords delivers the dead records of a queue again, with a new count, and returns their number. An empty topic
-// means all topics.
-func (c *Client) RetryDeadRecords(ctx context.Context, group, topic string) (int64, error) {
-	var answer pb.RetryDeadRecordsResponse
-	request := &pb.RetryDeadRecordsRequest{GroupId: group, Topic: topic}
-	err := c.call(ctx, c.timeout, pb.QueueService_RetryDeadRecords_FullMethodName, request, &answer)
-	return answer.Records, err.orNil()
 }
 
 // metadata returns what the broker knows about a topic. It needs no right to administer, and no controller.

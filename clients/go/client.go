@@ -67,10 +67,12 @@ type Client struct {
 	unflushed sync.Map
 	// The transactional producers with an open transaction, as keys.
 	transacting sync.Map
-	clock       clock
-	failures    failureLog
-	avro, json  Codec
-	schemas     schemaCache
+	// The options for which a missing unit was logged, as keys.
+	unitless   sync.Map
+	clock      clock
+	failures   failureLog
+	avro, json Codec
+	schemas    schemaCache
 	// The newest failure of any call.
 	lastFailure atomic.Pointer[Error]
 	// Ends when Close has flushed.
@@ -95,6 +97,7 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.failures.log = c.log
+	c.warnIfUnitless("Timeout", o.Timeout)
 	c.avro, c.json, c.schemas.entries = o.Avro, o.JSON, map[schemaKey]*schemaEntry{}
 	c.clock.start(c.ctx)
 	for address := range strings.SplitSeq(cmp.Or(addresses, os.Getenv("THALWEG_BOOTSTRAP"), "127.0.0.1:9292"), ",") {
@@ -259,10 +262,13 @@ func (c *Client) attempt(ctx context.Context, timeout time.Duration, method stri
 	return nil
 }
 
-// checkedWrite is a request with a delay or a condition. An old broker would ignore them.
-type checkedWrite struct{ request *pb.ProduceRequest }
+// checkedWrite is a request with a delay, a condition or message ids. An old broker would ignore them.
+type checkedWrite struct {
+	request       *pb.ProduceRequest
+	hasMessageIDs bool
+}
 
-// attempt writes on a new stream, if its broker knows delays and conditions. An earlier call cannot find that out,
+// attempt writes on a new stream, if its broker knows the options of the write. An earlier call cannot find that out,
 // because a proxy may send each call to another broker.
 func (w checkedWrite) attempt(
 	ctx context.Context, connection *grpc.ClientConn, response *pb.ProduceResponse, trailers *metadata.MD, failed func(error) *Error,
@@ -274,6 +280,9 @@ func (w checkedWrite) attempt(
 	}
 	isSent := status == nil
 	if isSent {
+		if w.hasMessageIDs && !event.GetOpened().GetAcceptsMessageIds() {
+			return &Error{Code: "UNSUPPORTED", Message: "message ids need a broker of version 0.11"}
+		}
 		if !event.GetOpened().GetAcceptsDelaysAndConditions() {
 			return &Error{Code: "UNSUPPORTED", Message: "delays and expected offsets need a broker of version 0.10"}
 		}

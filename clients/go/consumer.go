@@ -75,6 +75,9 @@ type Consumer struct {
 // Consumer returns a consumer of the topics. The members of the group share their partitions. The options may be nil.
 func (c *Client) Consumer(group string, topics []string, options *ConsumerOptions) *Consumer {
 	o := orZero(options)
+	c.warnIfUnitless("CommitInterval", o.CommitInterval)
+	c.warnIfUnitless("JobTimeout", o.JobTimeout)
+	c.warnIfUnitless("SessionTimeout", o.SessionTimeout)
 	o.CommitInterval, o.JobTimeout = cmp.Or(o.CommitInterval, 5*time.Second), cmp.Or(o.JobTimeout, time.Hour)
 	return &Consumer{client: c, group: group, topics: slices.Clone(topics), options: o}
 }

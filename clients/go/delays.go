@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	maxDelay        = 366 * 24 * time.Hour
-	maxDelayIDBytes = 249
+	maxDelay   = 366 * 24 * time.Hour
+	maxIDBytes = 249
 	// The most ids of a request, and the most records of a page.
 	delayPage = 1000
 )
 
 func (m *Message) isDelayed() bool { return m.Delay != 0 || !m.DeliverAt.IsZero() }
 
-// delayHeaders checks the delay of a message, and returns it as headers. It rounds up, so that no record is early.
+// delayHeaders checks the delay of a message, and returns it as headers.
 func (m *Message) delayHeaders() ([]*pb.Header, *Error) {
 	hasTime := !m.DeliverAt.IsZero()
 	switch {
@@ -29,23 +29,37 @@ func (m *Message) delayHeaders() ([]*pb.Header, *Error) {
 		return nil, invalid("DelayID needs Delay or DeliverAt")
 	case m.Delay != 0 && hasTime || m.ExpectedOffset != nil:
 		return nil, invalid("give only one of Delay, DeliverAt and ExpectedOffset")
-	case m.Delay < 0 || m.Delay > maxDelay:
-		return nil, invalid("Delay must be from 0 to 366 days, not %v", m.Delay)
-	case hasTime && (m.DeliverAt.UTC().Year() < 2001 || time.Until(m.DeliverAt) > maxDelay):
-		return nil, invalid("DeliverAt must be from the year 2001 to 366 days from now, not %v", m.DeliverAt)
-	case len(m.DelayID) > maxDelayIDBytes:
-		return nil, invalid("DelayID has %d bytes, and the limit is %d", len(m.DelayID), maxDelayIDBytes)
+	case len(m.DelayID) > maxIDBytes:
+		return nil, invalid("DelayID has %d bytes, and the limit is %d", len(m.DelayID), maxIDBytes)
 	}
-	const up = time.Millisecond - 1
-	key, ms := "thalweg-delay", (m.Delay + up).Milliseconds()
+	ms, err := dueMs(m.Delay, m.DeliverAt)
+	if err != nil {
+		return nil, err
+	}
+	key := "thalweg-delay"
 	if hasTime {
-		key, ms = "thalweg-deliver-at", m.DeliverAt.Add(up).UnixMilli()
+		key = "thalweg-deliver-at"
 	}
 	headers := []*pb.Header{{Key: key, Value: fmt.Append(nil, ms)}}
 	if m.DelayID != "" {
 		headers = append(headers, &pb.Header{Key: "thalweg-delay-id", Value: []byte(m.DelayID)})
 	}
 	return headers, nil
+}
+
+// dueMs checks a time, or the delay if the time is zero, and returns it in milliseconds. It rounds up, so that no record
+// is early.
+func dueMs(delay time.Duration, at time.Time) (int64, *Error) {
+	const up = time.Millisecond - 1
+	switch {
+	case delay < 0 || delay > maxDelay:
+		return 0, invalid("Delay must be from 0 to 366 days, not %v", delay)
+	case at.IsZero():
+		return (delay + up).Milliseconds(), nil
+	case at.UTC().Year() < 2001 || time.Until(at) > maxDelay:
+		return 0, invalid("DeliverAt must be from the year 2001 to 366 days from now, not %v", at)
+	}
+	return at.Add(up).UnixMilli(), nil
 }
 
 // isDelayHeader tells whether the header names a delay. A record that is delayed again may still have one.
@@ -61,8 +75,11 @@ type Cancellation struct {
 	TooLate int64
 }
 
-// CancelDelayed cancels the delayed records that have one of these ids.
+// CancelDelayed cancels the delayed records that have one of these ids, after this client's earlier sends.
 func (c *Client) CancelDelayed(ctx context.Context, topic string, ids ...string) (result Cancellation, _ error) {
+	if err := c.waitForSends(ctx, topic); err != nil {
+		return result, err
+	}
 	for some := range slices.Chunk(ids, delayPage) {
 		var answer pb.CancelDelayedRecordsResponse
 		request := &pb.CancelDelayedRecordsRequest{Topic: topic, Ids: some}
@@ -73,6 +90,71 @@ func (c *Client) CancelDelayed(ctx context.Context, topic string, ids ...string)
 		result.TooLate += int64(answer.TooLate)
 	}
 	return result, nil
+}
+
+// Rescheduling is the result of [Client.RescheduleDelayed]. Both numbers are 0 if no record with the id waits.
+type Rescheduling struct {
+	// Rescheduled counts the records that have the new time.
+	Rescheduled int64
+	// TooLate counts the records whose delivery has begun.
+	TooLate int64
+}
+
+// RescheduleDelayed atomically gives the delayed records with this id a new delay, which counts from now. It is ordered
+// after this client's earlier sends.
+func (c *Client) RescheduleDelayed(ctx context.Context, topic, id string, delay time.Duration) (Rescheduling, error) {
+	c.warnIfUnitless("RescheduleDelayed", delay)
+	ms, err := dueMs(delay, time.Time{})
+	if err != nil {
+		return Rescheduling{}, err
+	}
+	due := &pb.RescheduleDelayedRecordsRequest_AfterMs{AfterMs: uint64(ms)}
+	return c.reschedule(ctx, &pb.RescheduleDelayedRecordsRequest{Topic: topic, Ids: []string{id}, Due: due})
+}
+
+// RescheduleDelayedAt is like [Client.RescheduleDelayed], with a time instead of a delay.
+func (c *Client) RescheduleDelayedAt(ctx context.Context, topic, id string, at time.Time) (Rescheduling, error) {
+	if at.IsZero() {
+		return Rescheduling{}, invalid("the time is zero")
+	}
+	ms, err := dueMs(0, at)
+	if err != nil {
+		return Rescheduling{}, err
+	}
+	due := &pb.RescheduleDelayedRecordsRequest_AtMs{AtMs: ms}
+	return c.reschedule(ctx, &pb.RescheduleDelayedRecordsRequest{Topic: topic, Ids: []string{id}, Due: due})
+}
+
+func (c *Client) reschedule(ctx context.Context, request *pb.RescheduleDelayedRecordsRequest) (Rescheduling, error) {
+	if err := c.waitForSends(ctx, request.Topic); err != nil {
+		return Rescheduling{}, err
+	}
+	var answer pb.RescheduleDelayedRecordsResponse
+	err := c.call(ctx, c.timeout, pb.DelayService_RescheduleDelayedRecords_FullMethodName, request, &answer)
+	return Rescheduling{int64(answer.Rescheduled), int64(answer.TooLate)}, err.orNil()
+}
+
+// waitForSends waits until the earlier messages for a topic are written or have failed. Flush still reports failures.
+func (c *Client) waitForSends(ctx context.Context, topic string) *Error {
+	var batches []*batch
+	for s := range c.unflushed.Range {
+		batches = append(batches, s.(*sender).hurryTopic(topic)...)
+	}
+	for p := range c.transacting.Range {
+		batches = append(batches, p.(*TransactionalProducer).sender.hurryTopic(topic)...)
+	}
+	ctx, cancel := c.clock.withDeadline(ctx, c.clock.now().Add(c.timeout))
+	defer cancel()
+	for _, b := range batches {
+		select {
+		case <-b.done:
+		case <-ctx.Done():
+			cause := b.sender.explain(context.Cause(ctx))
+			text := fmt.Sprintf("earlier records for %s have no acknowledgement yet: %v", topic, cause)
+			return &Error{Code: "WAIT_TIMED_OUT", Message: text, Retriable: true, cause: cause}
+		}
+	}
+	return nil
 }
 
 // DelayedRecord is a record that waits for its time. Its offset is -1.

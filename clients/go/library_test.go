@@ -5,7 +5,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -155,4 +157,15 @@ func TestClosingTheClientEndsAWorkerAndItsHandler(t *testing.T) {
 		return closed
 	})
 	expectCode(t, err, "CLOSED")
+}
+
+func TestADurationWithoutAUnitIsLoggedOnce(t *testing.T) {
+	var log strings.Builder
+	client := &Client{log: slog.New(slog.NewTextHandler(&log, nil))}
+	for range 2 {
+		client.Producer("topic", &ProducerOptions{Linger: 500 * time.Microsecond, DeliveryTimeout: 60})
+	}
+	if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "DeliveryTimeout=60ns") {
+		t.Fatal(log.String())
+	}
 }

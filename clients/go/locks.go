@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -9,16 +10,27 @@ import (
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
 )
 
-const settlementsPerRequest = 1_000
+const (
+	settlementsPerRequest = 1_000
+	// A handler that still runs this long after its timeout is stuck. Its job must not block the worker for ever.
+	stuckAfter = time.Second
+	// Only so many stuck handlers do not count towards the concurrency.
+	maxStuck = 100
+)
 
 // lock is the lock of one job.
 type lock struct {
 	TopicPartition
-	offset        int64
+	offset int64
+	// Tells the records of a recreated topic apart.
+	timestamp     time.Time
+	deliveryCount uint32
 	id            uint64
 	renewInterval time.Duration
 	// Zero while a renewal is unanswered, and after one was refused.
 	renewAt time.Time
+	// Zero without a job timeout.
+	timeoutAt time.Time
 	// Ends the context of the handler. Nil if the job has not begun.
 	cancel context.CancelCauseFunc
 }
@@ -31,6 +43,8 @@ type pendingSettlement struct {
 	isRepeated bool
 }
 
+func (p pendingSettlement) isSnooze() bool { return p.Outcome == pb.Outcome_OUTCOME_SNOOZE }
+
 // locks is the state of a queue's worker: its locks, their settlements, and its credit. It does no I/O.
 type locks struct {
 	log         *slog.Logger
@@ -39,6 +53,7 @@ type locks struct {
 	isConnected bool
 	// The locks of running jobs.
 	held       map[*lock]bool
+	stuck      map[*lock]bool
 	unsent     []pendingSettlement
 	unanswered map[uint64][]pendingSettlement
 	// The next tick sends these settlements again.
@@ -49,7 +64,10 @@ type locks struct {
 }
 
 func newLocks(log *slog.Logger, concurrency int) locks {
-	return locks{log: log, concurrency: concurrency, held: map[*lock]bool{}, unanswered: map[uint64][]pendingSettlement{}}
+	return locks{
+		log: log, concurrency: concurrency,
+		held: map[*lock]bool{}, stuck: map[*lock]bool{}, unanswered: map[uint64][]pendingSettlement{},
+	}
 }
 
 // connect begins to use a new stream.
@@ -72,30 +90,61 @@ func (s *locks) disconnect() {
 	clear(s.unanswered)
 }
 
-// hold adds the lock of a delivered record.
-func (s *locks) hold(delivery *pb.Delivery, offset int64, now time.Time) *lock {
-	interval := time.Duration(delivery.LockMs) * time.Millisecond / 3
-	l := &lock{TopicPartition{delivery.Topic, delivery.Partition}, offset, delivery.LockId, interval, now.Add(interval), nil}
-	s.held[l] = true
+// hold adds the lock of a delivered record. If the handler of an earlier delivery still runs, it gets the lock, and hold
+// returns nil.
+func (s *locks) hold(delivery *pb.Delivery, record *Record, now time.Time) *lock {
 	s.credit--
+	interval := time.Duration(delivery.LockMs) * time.Millisecond / 3
+	l := &lock{
+		TopicPartition: TopicPartition{record.Topic, record.Partition}, offset: record.Offset, timestamp: record.Timestamp,
+		deliveryCount: delivery.DeliveryCount, id: delivery.LockId, renewInterval: interval, renewAt: now.Add(interval),
+	}
+	if earlier := s.earlierDelivery(l); earlier != nil {
+		earlier.id, earlier.renewInterval, earlier.renewAt = l.id, l.renewInterval, l.renewAt
+		return nil
+	}
+	if delivery.TimeoutMs != nil {
+		l.timeoutAt = now.Add(time.Duration(*delivery.TimeoutMs) * time.Millisecond)
+	}
+	s.held[l] = true
 	return l
 }
 
+func (s *locks) earlierDelivery(next *lock) *lock {
+	if next.deliveryCount == 1 {
+		return nil
+	}
+	for l := range s.held {
+		isSame := l.offset == next.offset && l.TopicPartition == next.TopicPartition && l.timestamp.Equal(next.timestamp)
+		if isSame && l.deliveryCount < next.deliveryCount {
+			return l
+		}
+	}
+	return nil
+}
+
+// isBusy tells whether a handler runs that is not stuck.
+func (s *locks) isBusy() bool { return len(s.held) > len(s.stuck) }
+
 // settled applies an answer. It returns an error that ends the worker.
 func (s *locks) settled(answer *pb.WorkSettled, now time.Time) *Error {
-	if answer.Error != nil && !answer.Error.Retriable {
+	sent := s.unanswered[answer.SettleId]
+	if answer.Error != nil && !answer.Error.Retriable && !slices.ContainsFunc(sent, pendingSettlement.isSnooze) {
 		return fromField(answer.Error)
 	}
 	failures := map[int]*pb.Error{}
 	for _, failure := range answer.Failures {
 		failures[int(failure.Index)] = failure.Error
 	}
-	for index, one := range s.unanswered[answer.SettleId] {
-		switch err := fromField(failures[index]); {
-		case answer.Error != nil || err != nil && err.Retriable:
+	for index, one := range sent {
+		switch err := fromField(cmp.Or(answer.Error, failures[index])); {
+		case err != nil && err.Retriable:
 			s.failed = append(s.failed, pendingSettlement{one.Settlement, one.lock, true})
 		case err == nil:
 			one.lock.renewAt = now.Add(one.lock.renewInterval)
+		case one.isSnooze() && !err.is("LOCK_LOST"):
+			s.log.Warn("thalweg: cannot snooze a job, so its delivery counts", "topic", one.Topic, "partition", one.Partition, "offset", one.Offset, "error", err)
+			s.add(one.lock, &pb.Settlement{Outcome: pb.Outcome_OUTCOME_RELEASE, DurationMs: one.DurationMs, Reason: one.Reason})
 		case !s.isObsolete(one):
 			write := s.log.Warn
 			if one.isRepeated && !s.held[one.lock] {
@@ -111,14 +160,15 @@ func (s *locks) settled(answer *pb.WorkSettled, now time.Time) *Error {
 	return nil
 }
 
-// isObsolete tells whether the settlement is a renewal whose job has ended.
+// isObsolete tells whether the settlement is a renewal whose job has ended, or has got a new lock.
 func (s *locks) isObsolete(one pendingSettlement) bool {
-	return one.Outcome == pb.Outcome_OUTCOME_RENEW && !s.held[one.lock]
+	return one.Outcome == pb.Outcome_OUTCOME_RENEW && (!s.held[one.lock] || one.LockId != one.lock.id)
 }
 
 // finish ends a job with its outcome.
 func (s *locks) finish(l *lock, settlement *pb.Settlement) {
 	delete(s.held, l)
+	delete(s.stuck, l)
 	s.add(l, settlement)
 }
 
@@ -131,6 +181,9 @@ func (s *locks) add(l *lock, settlement *pb.Settlement) {
 func (s *locks) tick(now time.Time) {
 	s.unsent, s.failed = append(s.unsent, s.failed...), nil
 	for l := range s.held {
+		if !l.timeoutAt.IsZero() && now.Sub(l.timeoutAt) >= stuckAfter {
+			s.stuck[l] = true
+		}
 		if !l.renewAt.IsZero() && !l.renewAt.After(now) {
 			l.renewAt = time.Time{}
 			s.add(l, &pb.Settlement{Outcome: pb.Outcome_OUTCOME_RENEW})
@@ -144,11 +197,17 @@ func (s *locks) request(isStopping bool) *pb.WorkRequest {
 		return nil
 	}
 	request := &pb.WorkRequest{}
-	if free := s.concurrency - len(s.held) - s.credit; free > 0 && !isStopping {
+	capacity := s.concurrency + min(len(s.stuck), maxStuck)
+	if free := capacity - len(s.held) - s.credit; free > 0 && !isStopping {
 		request.Credit, s.credit = uint32(free), s.credit+free
 	}
 	s.unsent = slices.DeleteFunc(s.unsent, s.isObsolete)
-	if count := min(len(s.unsent), settlementsPerRequest); count > 0 {
+	count := 0
+	// A broker that does not know snoozes refuses their whole message.
+	for count < min(len(s.unsent), settlementsPerRequest) && s.unsent[count].isSnooze() == s.unsent[0].isSnooze() {
+		count++
+	}
+	if count > 0 {
 		s.settleID++
 		request.SettleId = s.settleID
 		s.unanswered[s.settleID], s.unsent = s.unsent[:count:count], s.unsent[count:]

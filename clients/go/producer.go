@@ -104,5 +104,5 @@ func (d Delivery) result() (Position, error) {
 		d.batch.sender.forgetFailure(d.batch, d.index)
 		return Position{}, outcome.err
 	}
-	return Position{d.batch.partition, outcome.offset, outcome.delayID}, nil
+	return Position{d.batch.partition, outcome.offset, outcome.delayID, outcome.repeat}, nil
 }

@@ -11,6 +11,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
+const messageIDHeader = "thalweg-message-id"
+
 // Header is a header of a record. A nil value is null.
 type Header struct {
 	Key   string
@@ -37,6 +39,9 @@ type Message struct {
 	// ExpectedOffset is where the partition must end: the offset after its last record. Otherwise the message fails with
 	// OFFSET_CONFLICT and [Error.EndOffset]. It needs a key, a partition, or a topic with one partition.
 	ExpectedOffset *int64
+	// MessageID deduplicates the message: a repeat within the topic's dedup.window.ms is not stored. At most 249 bytes.
+	// Without a Key or a Partition, the id chooses the partition.
+	MessageID string
 }
 
 // Position is the place of a written record.
@@ -46,6 +51,8 @@ type Position struct {
 	Offset int64
 	// DelayID is the id of a delayed record.
 	DelayID string
+	// Repeat tells that the record was not stored because of its MessageID. Offset is then that of the first record.
+	Repeat bool
 }
 
 // TopicPartition is a partition of a topic.
@@ -85,6 +92,14 @@ func (r *Record) TraceContext(ctx context.Context) context.Context {
 	return propagation.TraceContext{}.Extract(ctx, carrier)
 }
 
+// id returns the message id, which may also be given as a header. It is empty if there is none.
+func (m *Message) id() string {
+	if m.MessageID != "" {
+		return m.MessageID
+	}
+	return string((&Record{Headers: m.Headers}).Header(messageIDHeader))
+}
+
 // toProto converts the message, and adds the trace context of ctx unless the message has one.
 func (m *Message) toProto(ctx context.Context) *pb.Record {
 	record := &pb.Record{Key: m.Key, Value: m.Value}
@@ -95,6 +110,9 @@ func (m *Message) toProto(ctx context.Context) *pb.Record {
 	for _, header := range m.Headers {
 		record.Headers = append(record.Headers, &pb.Header{Key: header.Key, Value: header.Value})
 		needsTrace = needsTrace && header.Key != "traceparent"
+	}
+	if m.MessageID != "" {
+		record.Headers = append(record.Headers, &pb.Header{Key: messageIDHeader, Value: []byte(m.MessageID)})
 	}
 	if needsTrace {
 		carrier := propagation.MapCarrier{}

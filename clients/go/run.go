@@ -80,6 +80,9 @@ func (r *runner) run(ctx context.Context, c *Consumer) error {
 	case slices.Contains(c.topics, o.DeadLetter):
 		return &Error{Code: "INVALID_REQUEST", Message: "the consumer reads its dead-letter topic, so a failed record would come back for ever"}
 	}
+	c.client.warnIfUnitless("RetryPause", r.options.RetryPause)
+	c.client.warnIfUnitless("MaxRetryPause", r.options.MaxRetryPause)
+	c.client.warnIfUnitless("MaxWait", r.options.MaxWait)
 	r.deadLetters = newSender(c.client, ProducerOptions{Linger: -1, BufferBytes: 64 << 20}, "")
 	// Nothing waits for the dead letters that are left. Their records are not committed.
 	defer r.deadLetters.giveUp(&Error{Code: "CLOSED", Message: "the consumer has stopped"})

@@ -53,6 +53,7 @@ type lane struct {
 type outcome struct {
 	offset  int64
 	delayID string
+	repeat  bool
 	err     *Error
 }
 
@@ -67,7 +68,8 @@ type batch struct {
 	// The expected offset of a conditional write. Its records have one end and one outcome together.
 	expected *int64
 	// The number of records of a conditional write after the first one.
-	further int
+	further       int
+	hasMessageIDs bool
 	// The number of waits and callbacks, by the index of their record.
 	awaited   map[int]int
 	callbacks []func()
@@ -139,6 +141,8 @@ type sender struct {
 }
 
 func newSender(client *Client, o ProducerOptions, transactionalID string) *sender {
+	client.warnIfUnitless("Linger", o.Linger)
+	client.warnIfUnitless("DeliveryTimeout", o.DeliveryTimeout)
 	o.Linger = max(cmp.Or(o.Linger, 5*time.Millisecond), 0)
 	o.BufferBytes = cmp.Or(o.BufferBytes, 32<<20)
 	o.DeliveryTimeout = cmp.Or(o.DeliveryTimeout, 120*time.Second)
@@ -225,6 +229,8 @@ func (s *sender) choosePartition(topic string, message *Message, now time.Time) 
 		return *message.Partition, 0 <= *message.Partition && *message.Partition < known.partitions
 	case message.Key != nil:
 		return PartitionForKey(message.Key, known.partitions), true
+	case message.id() != "":
+		return PartitionForKey([]byte(message.id()), known.partitions), true
 	default:
 		return known.online[known.sticky], true
 	}
@@ -264,9 +270,17 @@ func (s *sender) send(ctx context.Context, topic string, message *Message, rest 
 }
 
 func (s *sender) add(ctx context.Context, topic string, message *Message, rest []Message, span trace.Span) (Delivery, error) {
+	s.client.warnIfUnitless("Delay", message.Delay)
 	added, refusal := message.delayHeaders()
 	if message.ExpectedOffset != nil && *message.ExpectedOffset < 0 {
 		refusal = invalid("the expected offset is negative: %d", *message.ExpectedOffset)
+	}
+	longestID := len(message.id())
+	for _, one := range rest {
+		longestID = max(longestID, len(one.id()))
+	}
+	if longestID > maxIDBytes {
+		refusal = invalid("MessageID has %d bytes, and the limit is %d", longestID, maxIDBytes)
 	}
 	if refusal != nil {
 		return Delivery{}, refusal
@@ -328,6 +342,7 @@ func (s *sender) add(ctx context.Context, topic string, message *Message, rest [
 	if span != nil {
 		b.spans[len(b.ends)] = span
 	}
+	b.hasMessageIDs = b.hasMessageIDs || longestID > 0
 	b.encoded, b.ends, b.size = encoded, append(b.ends, len(encoded)), b.size+size
 	return Delivery{b, len(b.ends) - 1}, nil
 }
@@ -526,8 +541,8 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 		request.Delay = &pb.Delay{}
 	}
 	method, sent := pb.ProducerService_Produce_FullMethodName, any(request)
-	if b.isDelayed || b.expected != nil {
-		method, sent = pb.ProducerService_ProduceStream_FullMethodName, checkedWrite{request}
+	if b.isDelayed || b.expected != nil || b.hasMessageIDs {
+		method, sent = pb.ProducerService_ProduceStream_FullMethodName, checkedWrite{request, b.hasMessageIDs}
 	}
 	var answer pb.ProduceResponse
 	err := s.client.call(q.ctx, -s.client.clock.since(deadline), method, sent, &answer)
@@ -552,6 +567,7 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 		outcomes[from+at].offset = -1
 		if at < len(answer.Positions) {
 			outcomes[from+at].offset = answer.Positions[at].Offset
+			outcomes[from+at].repeat = answer.Positions[at].Repeat
 		}
 		if at < len(answer.DelayIds) {
 			outcomes[from+at].delayID = answer.DelayIds[at]
@@ -630,6 +646,19 @@ func (s *sender) hurryAll() []*batch {
 		if len(q.waiting) > 0 {
 			q.endLinger()
 			batches = append(batches, q.waiting...)
+		}
+	}
+	return batches
+}
+
+// hurryTopic ends the linger of a topic's batches. It returns the last unfinished batch of each of the topic's queues.
+func (s *sender) hurryTopic(topic string) (batches []*batch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for at, q := range s.queues {
+		if at.topic == topic && q.last != nil && q.last.outcomes == nil {
+			q.endLinger()
+			batches = append(batches, q.last)
 		}
 	}
 	return batches

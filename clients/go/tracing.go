@@ -98,7 +98,8 @@ func traced(ctx context.Context, records []Record, group string, handle func(con
 		}
 	}
 	ctx, span := t.Start(ctx, name, trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...), trace.WithLinks(links...))
-	err := handle(ctx)
-	endSpan(span, err)
+	err := errNoReturn
+	defer func() { endSpan(span, err) }()
+	err = handle(ctx)
 	return err
 }

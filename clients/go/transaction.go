@@ -52,6 +52,7 @@ type TransactionalProducer struct {
 // restarts. The options may be nil.
 func (c *Client) TransactionalProducer(id string, options *TransactionOptions) *TransactionalProducer {
 	o := orZero(options)
+	c.warnIfUnitless("TransactionTimeout", o.TransactionTimeout)
 	timeoutMs := uint32(cmp.Or(o.TransactionTimeout, time.Minute).Milliseconds())
 	return &TransactionalProducer{sender: newSender(c, o.ProducerOptions, id), timeoutMs: timeoutMs, turn: make(turn, 1)}
 }

@@ -16,7 +16,8 @@ import (
 type workStream struct {
 	client *Client
 	start  *pb.WorkStart
-	handle func(context.Context, *Job) *pb.Settlement
+	// Runs a job, and calls settle once. It does not return if the handler ends its goroutine.
+	handle func(ctx context.Context, job *Job, settle func(*pb.Settlement))
 	// Ends when no further job may begin.
 	taking context.Context
 	// The parent of the handlers' contexts. It ends if the worker fails.
@@ -46,7 +47,7 @@ func (s *workStream) run(ctx context.Context) error {
 		}
 	}()
 
-	s.tickUntil(func() bool { return taking.Err() != nil && len(s.locks.held) == 0 })
+	s.tickUntil(func() bool { return taking.Err() != nil && !s.locks.isBusy() })
 	limit, cancel := s.client.clock.withDeadline(handling, s.client.clock.now().Add(s.client.timeout))
 	defer cancel()
 	s.tickUntil(func() bool { return s.locks.unsettled() == 0 || limit.Err() != nil })
@@ -148,7 +149,11 @@ func (s *workStream) apply(response *pb.WorkResponse) *Error {
 	case *pb.WorkResponse_Delivered:
 		for _, delivery := range event.Delivered.Deliveries {
 			for _, record := range decodeRecords(delivery.Topic, delivery.Partition, delivery.Records) {
-				if l := s.locks.hold(delivery, record.Offset, time.Now()); s.taking.Err() == nil {
+				l := s.locks.hold(delivery, &record, time.Now())
+				if l == nil {
+					continue
+				}
+				if s.taking.Err() == nil {
 					s.begin(l, &Job{record, int(delivery.DeliveryCount), delivery.IsLastDelivery})
 				} else {
 					s.locks.finish(l, &pb.Settlement{Outcome: pb.Outcome_OUTCOME_RETURN})
@@ -167,11 +172,17 @@ func (s *workStream) begin(l *lock, job *Job) {
 	l.cancel = cancel
 	go func() {
 		defer cancel(nil)
-		settlement := s.handle(ctx, job)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.locks.finish(l, settlement)
-		s.hasRequests.Broadcast()
+		if !l.timeoutAt.IsZero() {
+			var stopTimer context.CancelFunc
+			ctx, stopTimer = context.WithDeadlineCause(ctx, l.timeoutAt, errJobTimedOut)
+			defer stopTimer()
+		}
+		s.handle(ctx, job, func(settlement *pb.Settlement) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.locks.finish(l, settlement)
+			s.hasRequests.Broadcast()
+		})
 	}()
 }
 

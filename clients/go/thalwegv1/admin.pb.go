@@ -4503,7 +4503,7 @@ type RestoreStoredTopicsRequest struct {
 	SkipDeniedGroups bool `protobuf:"varint,9,opt,name=skip_denied_groups,json=skipDeniedGroups,proto3" json:"skip_denied_groups,omitempty"`
 	// Restore a topic although some of its objects cannot be read.
 	AllowMissing bool `protobuf:"varint,10,opt,name=allow_missing,json=allowMissing,proto3" json:"allow_missing,omitempty"`
-	// Restore a topic although records exceed its saved retention.ms or retention.bytes.
+	// Restore a topic although all records exceed its saved retention.ms or retention.bytes.
 	AllowExpiry bool `protobuf:"varint,11,opt,name=allow_expiry,json=allowExpiry,proto3" json:"allow_expiry,omitempty"`
 	// Take the last saved offsets of groups, even if the store lacks records that the groups had written by then.
 	NewestOffsets bool `protobuf:"varint,12,opt,name=newest_offsets,json=newestOffsets,proto3" json:"newest_offsets,omitempty"`

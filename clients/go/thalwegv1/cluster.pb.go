@@ -43,6 +43,8 @@ const (
 	ProblemKind_PROBLEM_KIND_UNKNOWN_OUTCOME ProblemKind = 7
 	// The object store cannot be used, or another cluster has used this cluster's folder in it.
 	ProblemKind_PROBLEM_KIND_OBJECT_STORE ProblemKind = 8
+	// Retention waits for a queue that does not read the topic, or that is so far behind that records will be deleted.
+	ProblemKind_PROBLEM_KIND_HELD_RETENTION ProblemKind = 9
 )
 
 // Enum value maps for ProblemKind.
@@ -57,6 +59,7 @@ var (
 		6: "PROBLEM_KIND_WAITING_PARTITION",
 		7: "PROBLEM_KIND_UNKNOWN_OUTCOME",
 		8: "PROBLEM_KIND_OBJECT_STORE",
+		9: "PROBLEM_KIND_HELD_RETENTION",
 	}
 	ProblemKind_value = map[string]int32{
 		"PROBLEM_KIND_UNSPECIFIED":       0,
@@ -68,6 +71,7 @@ var (
 		"PROBLEM_KIND_WAITING_PARTITION": 6,
 		"PROBLEM_KIND_UNKNOWN_OUTCOME":   7,
 		"PROBLEM_KIND_OBJECT_STORE":      8,
+		"PROBLEM_KIND_HELD_RETENTION":    9,
 	}
 )
 
@@ -1705,7 +1709,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x14WatchMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"Q\n" +
 	"\x15WatchMetadataResponse\x128\n" +
-	"\bmetadata\x18\x01 \x01(\v2\x1c.thalweg.v1.MetadataResponseR\bmetadata*\xa8\x02\n" +
+	"\bmetadata\x18\x01 \x01(\v2\x1c.thalweg.v1.MetadataResponseR\bmetadata*\xc9\x02\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n" +
@@ -1715,7 +1719,8 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x18PROBLEM_KIND_UNREACHABLE\x10\x05\x12\"\n" +
 	"\x1ePROBLEM_KIND_WAITING_PARTITION\x10\x06\x12 \n" +
 	"\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\a\x12\x1d\n" +
-	"\x19PROBLEM_KIND_OBJECT_STORE\x10\b2\xba\x03\n" +
+	"\x19PROBLEM_KIND_OBJECT_STORE\x10\b\x12\x1f\n" +
+	"\x1bPROBLEM_KIND_HELD_RETENTION\x10\t2\xba\x03\n" +
 	"\x0eClusterService\x12Z\n" +
 	"\x0fDescribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n" +
 	"\x0eDescribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n" +

@@ -571,6 +571,184 @@ func (x *CancelDelayedRecordsResponse) GetTooLate() uint64 {
 	return 0
 }
 
+// The records to move, and their new time.
+type RescheduleDelayedRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// All records with one of these ids. At most 1,000. More than 10,000 records or 4 MiB can be refused.
+	Ids []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
+	// Only those of this partition. The call then needs less work.
+	Partition *int32 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// The new time, at most 366 days from now. Required.
+	//
+	// Types that are valid to be assigned to Due:
+	//
+	//	*RescheduleDelayedRecordsRequest_AfterMs
+	//	*RescheduleDelayedRecordsRequest_AtMs
+	Due           isRescheduleDelayedRecordsRequest_Due `protobuf_oneof:"due"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RescheduleDelayedRecordsRequest) Reset() {
+	*x = RescheduleDelayedRecordsRequest{}
+	mi := &file_thalweg_v1_delay_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RescheduleDelayedRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RescheduleDelayedRecordsRequest) ProtoMessage() {}
+
+func (x *RescheduleDelayedRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_delay_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RescheduleDelayedRecordsRequest.ProtoReflect.Descriptor instead.
+func (*RescheduleDelayedRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_delay_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RescheduleDelayedRecordsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RescheduleDelayedRecordsRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *RescheduleDelayedRecordsRequest) GetPartition() int32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *RescheduleDelayedRecordsRequest) GetDue() isRescheduleDelayedRecordsRequest_Due {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *RescheduleDelayedRecordsRequest) GetAfterMs() uint64 {
+	if x != nil {
+		if x, ok := x.Due.(*RescheduleDelayedRecordsRequest_AfterMs); ok {
+			return x.AfterMs
+		}
+	}
+	return 0
+}
+
+func (x *RescheduleDelayedRecordsRequest) GetAtMs() int64 {
+	if x != nil {
+		if x, ok := x.Due.(*RescheduleDelayedRecordsRequest_AtMs); ok {
+			return x.AtMs
+		}
+	}
+	return 0
+}
+
+type isRescheduleDelayedRecordsRequest_Due interface {
+	isRescheduleDelayedRecordsRequest_Due()
+}
+
+type RescheduleDelayedRecordsRequest_AfterMs struct {
+	// So many milliseconds from now, by the cluster's clock.
+	AfterMs uint64 `protobuf:"varint,4,opt,name=after_ms,json=afterMs,proto3,oneof"`
+}
+
+type RescheduleDelayedRecordsRequest_AtMs struct {
+	// This time, in milliseconds since the Unix epoch. Records with a time in the past are due at once.
+	AtMs int64 `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3,oneof"`
+}
+
+func (*RescheduleDelayedRecordsRequest_AfterMs) isRescheduleDelayedRecordsRequest_Due() {}
+
+func (*RescheduleDelayedRecordsRequest_AtMs) isRescheduleDelayedRecordsRequest_Due() {}
+
+// The result of a rescheduling. Both counts are 0 if no such record waits, for example because it is delivered.
+type RescheduleDelayedRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of records that have the new time.
+	Rescheduled uint64 `protobuf:"varint,1,opt,name=rescheduled,proto3" json:"rescheduled,omitempty"`
+	// The number of records whose delivery has begun. They keep their time.
+	TooLate uint64 `protobuf:"varint,2,opt,name=too_late,json=tooLate,proto3" json:"too_late,omitempty"`
+	// The new time, in milliseconds since the Unix epoch.
+	DueMs         int64 `protobuf:"varint,3,opt,name=due_ms,json=dueMs,proto3" json:"due_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RescheduleDelayedRecordsResponse) Reset() {
+	*x = RescheduleDelayedRecordsResponse{}
+	mi := &file_thalweg_v1_delay_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RescheduleDelayedRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RescheduleDelayedRecordsResponse) ProtoMessage() {}
+
+func (x *RescheduleDelayedRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_delay_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RescheduleDelayedRecordsResponse.ProtoReflect.Descriptor instead.
+func (*RescheduleDelayedRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_delay_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RescheduleDelayedRecordsResponse) GetRescheduled() uint64 {
+	if x != nil {
+		return x.Rescheduled
+	}
+	return 0
+}
+
+func (x *RescheduleDelayedRecordsResponse) GetTooLate() uint64 {
+	if x != nil {
+		return x.TooLate
+	}
+	return 0
+}
+
+func (x *RescheduleDelayedRecordsResponse) GetDueMs() int64 {
+	if x != nil {
+		return x.DueMs
+	}
+	return 0
+}
+
 var File_thalweg_v1_delay_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_delay_proto_rawDesc = "" +
@@ -619,11 +797,25 @@ const file_thalweg_v1_delay_proto_rawDesc = "" +
 	"_partition\"W\n" +
 	"\x1cCancelDelayedRecordsResponse\x12\x1c\n" +
 	"\tcancelled\x18\x01 \x01(\x04R\tcancelled\x12\x19\n" +
-	"\btoo_late\x18\x02 \x01(\x04R\atooLate2\xb7\x02\n" +
+	"\btoo_late\x18\x02 \x01(\x04R\atooLate\"\xb5\x01\n" +
+	"\x1fRescheduleDelayedRecordsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\tR\x03ids\x12!\n" +
+	"\tpartition\x18\x03 \x01(\x05H\x01R\tpartition\x88\x01\x01\x12\x1b\n" +
+	"\bafter_ms\x18\x04 \x01(\x04H\x00R\aafterMs\x12\x15\n" +
+	"\x05at_ms\x18\x05 \x01(\x03H\x00R\x04atMsB\x05\n" +
+	"\x03dueB\f\n" +
+	"\n" +
+	"_partition\"v\n" +
+	" RescheduleDelayedRecordsResponse\x12 \n" +
+	"\vrescheduled\x18\x01 \x01(\x04R\vrescheduled\x12\x19\n" +
+	"\btoo_late\x18\x02 \x01(\x04R\atooLate\x12\x15\n" +
+	"\x06due_ms\x18\x03 \x01(\x03R\x05dueMs2\xae\x03\n" +
 	"\fDelayService\x12W\n" +
 	"\x0eDescribeDelays\x12!.thalweg.v1.DescribeDelaysRequest\x1a\".thalweg.v1.DescribeDelaysResponse\x12c\n" +
 	"\x12ListDelayedRecords\x12%.thalweg.v1.ListDelayedRecordsRequest\x1a&.thalweg.v1.ListDelayedRecordsResponse\x12i\n" +
-	"\x14CancelDelayedRecords\x12'.thalweg.v1.CancelDelayedRecordsRequest\x1a(.thalweg.v1.CancelDelayedRecordsResponseBZ\n" +
+	"\x14CancelDelayedRecords\x12'.thalweg.v1.CancelDelayedRecordsRequest\x1a(.thalweg.v1.CancelDelayedRecordsResponse\x12u\n" +
+	"\x18RescheduleDelayedRecords\x12+.thalweg.v1.RescheduleDelayedRecordsRequest\x1a,.thalweg.v1.RescheduleDelayedRecordsResponseBZ\n" +
 	"\x0edev.thalweg.v1B\n" +
 	"DelayProtoP\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
@@ -639,33 +831,37 @@ func file_thalweg_v1_delay_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_delay_proto_rawDescData
 }
 
-var file_thalweg_v1_delay_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_thalweg_v1_delay_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_thalweg_v1_delay_proto_goTypes = []any{
-	(*DescribeDelaysRequest)(nil),        // 0: thalweg.v1.DescribeDelaysRequest
-	(*DescribeDelaysResponse)(nil),       // 1: thalweg.v1.DescribeDelaysResponse
-	(*TopicDelays)(nil),                  // 2: thalweg.v1.TopicDelays
-	(*ListDelayedRecordsRequest)(nil),    // 3: thalweg.v1.ListDelayedRecordsRequest
-	(*ListDelayedRecordsResponse)(nil),   // 4: thalweg.v1.ListDelayedRecordsResponse
-	(*DelayedRecord)(nil),                // 5: thalweg.v1.DelayedRecord
-	(*CancelDelayedRecordsRequest)(nil),  // 6: thalweg.v1.CancelDelayedRecordsRequest
-	(*CancelDelayedRecordsResponse)(nil), // 7: thalweg.v1.CancelDelayedRecordsResponse
-	(*Record)(nil),                       // 8: thalweg.v1.Record
+	(*DescribeDelaysRequest)(nil),            // 0: thalweg.v1.DescribeDelaysRequest
+	(*DescribeDelaysResponse)(nil),           // 1: thalweg.v1.DescribeDelaysResponse
+	(*TopicDelays)(nil),                      // 2: thalweg.v1.TopicDelays
+	(*ListDelayedRecordsRequest)(nil),        // 3: thalweg.v1.ListDelayedRecordsRequest
+	(*ListDelayedRecordsResponse)(nil),       // 4: thalweg.v1.ListDelayedRecordsResponse
+	(*DelayedRecord)(nil),                    // 5: thalweg.v1.DelayedRecord
+	(*CancelDelayedRecordsRequest)(nil),      // 6: thalweg.v1.CancelDelayedRecordsRequest
+	(*CancelDelayedRecordsResponse)(nil),     // 7: thalweg.v1.CancelDelayedRecordsResponse
+	(*RescheduleDelayedRecordsRequest)(nil),  // 8: thalweg.v1.RescheduleDelayedRecordsRequest
+	(*RescheduleDelayedRecordsResponse)(nil), // 9: thalweg.v1.RescheduleDelayedRecordsResponse
+	(*Record)(nil),                           // 10: thalweg.v1.Record
 }
 var file_thalweg_v1_delay_proto_depIdxs = []int32{
-	2, // 0: thalweg.v1.DescribeDelaysResponse.topics:type_name -> thalweg.v1.TopicDelays
-	5, // 1: thalweg.v1.ListDelayedRecordsResponse.records:type_name -> thalweg.v1.DelayedRecord
-	8, // 2: thalweg.v1.DelayedRecord.record:type_name -> thalweg.v1.Record
-	0, // 3: thalweg.v1.DelayService.DescribeDelays:input_type -> thalweg.v1.DescribeDelaysRequest
-	3, // 4: thalweg.v1.DelayService.ListDelayedRecords:input_type -> thalweg.v1.ListDelayedRecordsRequest
-	6, // 5: thalweg.v1.DelayService.CancelDelayedRecords:input_type -> thalweg.v1.CancelDelayedRecordsRequest
-	1, // 6: thalweg.v1.DelayService.DescribeDelays:output_type -> thalweg.v1.DescribeDelaysResponse
-	4, // 7: thalweg.v1.DelayService.ListDelayedRecords:output_type -> thalweg.v1.ListDelayedRecordsResponse
-	7, // 8: thalweg.v1.DelayService.CancelDelayedRecords:output_type -> thalweg.v1.CancelDelayedRecordsResponse
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2,  // 0: thalweg.v1.DescribeDelaysResponse.topics:type_name -> thalweg.v1.TopicDelays
+	5,  // 1: thalweg.v1.ListDelayedRecordsResponse.records:type_name -> thalweg.v1.DelayedRecord
+	10, // 2: thalweg.v1.DelayedRecord.record:type_name -> thalweg.v1.Record
+	0,  // 3: thalweg.v1.DelayService.DescribeDelays:input_type -> thalweg.v1.DescribeDelaysRequest
+	3,  // 4: thalweg.v1.DelayService.ListDelayedRecords:input_type -> thalweg.v1.ListDelayedRecordsRequest
+	6,  // 5: thalweg.v1.DelayService.CancelDelayedRecords:input_type -> thalweg.v1.CancelDelayedRecordsRequest
+	8,  // 6: thalweg.v1.DelayService.RescheduleDelayedRecords:input_type -> thalweg.v1.RescheduleDelayedRecordsRequest
+	1,  // 7: thalweg.v1.DelayService.DescribeDelays:output_type -> thalweg.v1.DescribeDelaysResponse
+	4,  // 8: thalweg.v1.DelayService.ListDelayedRecords:output_type -> thalweg.v1.ListDelayedRecordsResponse
+	7,  // 9: thalweg.v1.DelayService.CancelDelayedRecords:output_type -> thalweg.v1.CancelDelayedRecordsResponse
+	9,  // 10: thalweg.v1.DelayService.RescheduleDelayedRecords:output_type -> thalweg.v1.RescheduleDelayedRecordsResponse
+	7,  // [7:11] is the sub-list for method output_type
+	3,  // [3:7] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_delay_proto_init() }
@@ -677,13 +873,17 @@ func file_thalweg_v1_delay_proto_init() {
 	file_thalweg_v1_delay_proto_msgTypes[2].OneofWrappers = []any{}
 	file_thalweg_v1_delay_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_delay_proto_msgTypes[6].OneofWrappers = []any{}
+	file_thalweg_v1_delay_proto_msgTypes[8].OneofWrappers = []any{
+		(*RescheduleDelayedRecordsRequest_AfterMs)(nil),
+		(*RescheduleDelayedRecordsRequest_AtMs)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_delay_proto_rawDesc), len(file_thalweg_v1_delay_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

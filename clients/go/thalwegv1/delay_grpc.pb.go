@@ -19,9 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	DelayService_DescribeDelays_FullMethodName       = "/thalweg.v1.DelayService/DescribeDelays"
-	DelayService_ListDelayedRecords_FullMethodName   = "/thalweg.v1.DelayService/ListDelayedRecords"
-	DelayService_CancelDelayedRecords_FullMethodName = "/thalweg.v1.DelayService/CancelDelayedRecords"
+	DelayService_DescribeDelays_FullMethodName           = "/thalweg.v1.DelayService/DescribeDelays"
+	DelayService_ListDelayedRecords_FullMethodName       = "/thalweg.v1.DelayService/ListDelayedRecords"
+	DelayService_CancelDelayedRecords_FullMethodName     = "/thalweg.v1.DelayService/CancelDelayedRecords"
+	DelayService_RescheduleDelayedRecords_FullMethodName = "/thalweg.v1.DelayService/RescheduleDelayedRecords"
 )
 
 // DelayServiceClient is the client API for DelayService service.
@@ -29,8 +30,9 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-// once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-// order of their times, and those with equal times in the order of their writes.
+// once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+// `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+// those with equal times in the order of their writes.
 //
 // Any broker accepts every call.
 // Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -44,6 +46,10 @@ type DelayServiceClient interface {
 	// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
 	// Errors: INCOMPATIBLE_FEATURE_LEVEL.
 	CancelDelayedRecords(ctx context.Context, in *CancelDelayedRecordsRequest, opts ...grpc.CallOption) (*CancelDelayedRecordsResponse, error)
+	// Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
+	// error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
+	// Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+	RescheduleDelayedRecords(ctx context.Context, in *RescheduleDelayedRecordsRequest, opts ...grpc.CallOption) (*RescheduleDelayedRecordsResponse, error)
 }
 
 type delayServiceClient struct {
@@ -84,13 +90,24 @@ func (c *delayServiceClient) CancelDelayedRecords(ctx context.Context, in *Cance
 	return out, nil
 }
 
+func (c *delayServiceClient) RescheduleDelayedRecords(ctx context.Context, in *RescheduleDelayedRecordsRequest, opts ...grpc.CallOption) (*RescheduleDelayedRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RescheduleDelayedRecordsResponse)
+	err := c.cc.Invoke(ctx, DelayService_RescheduleDelayedRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DelayServiceServer is the server API for DelayService service.
 // All implementations must embed UnimplementedDelayServiceServer
 // for forward compatibility.
 //
 // Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-// once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-// order of their times, and those with equal times in the order of their writes.
+// once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+// `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+// those with equal times in the order of their writes.
 //
 // Any broker accepts every call.
 // Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -104,6 +121,10 @@ type DelayServiceServer interface {
 	// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
 	// Errors: INCOMPATIBLE_FEATURE_LEVEL.
 	CancelDelayedRecords(context.Context, *CancelDelayedRecordsRequest) (*CancelDelayedRecordsResponse, error)
+	// Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
+	// error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
+	// Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+	RescheduleDelayedRecords(context.Context, *RescheduleDelayedRecordsRequest) (*RescheduleDelayedRecordsResponse, error)
 	mustEmbedUnimplementedDelayServiceServer()
 }
 
@@ -122,6 +143,9 @@ func (UnimplementedDelayServiceServer) ListDelayedRecords(context.Context, *List
 }
 func (UnimplementedDelayServiceServer) CancelDelayedRecords(context.Context, *CancelDelayedRecordsRequest) (*CancelDelayedRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelDelayedRecords not implemented")
+}
+func (UnimplementedDelayServiceServer) RescheduleDelayedRecords(context.Context, *RescheduleDelayedRecordsRequest) (*RescheduleDelayedRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RescheduleDelayedRecords not implemented")
 }
 func (UnimplementedDelayServiceServer) mustEmbedUnimplementedDelayServiceServer() {}
 func (UnimplementedDelayServiceServer) testEmbeddedByValue()                      {}
@@ -198,6 +222,24 @@ func _DelayService_CancelDelayedRecords_Handler(srv interface{}, ctx context.Con
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DelayService_RescheduleDelayedRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RescheduleDelayedRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DelayServiceServer).RescheduleDelayedRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DelayService_RescheduleDelayedRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DelayServiceServer).RescheduleDelayedRecords(ctx, req.(*RescheduleDelayedRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // DelayService_ServiceDesc is the grpc.ServiceDesc for DelayService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -216,6 +258,10 @@ var DelayService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelDelayedRecords",
 			Handler:    _DelayService_CancelDelayedRecords_Handler,
+		},
+		{
+			MethodName: "RescheduleDelayedRecords",
+			Handler:    _DelayService_RescheduleDelayedRecords_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

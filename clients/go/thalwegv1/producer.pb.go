@@ -86,8 +86,8 @@ type ProduceRequest struct {
 	// The topic's name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The partition. Absent, for plain records: records with a key go to the partition that murmur2 of the key
-	// gives; for records without a key the broker chooses one partition for the whole request. Required with
-	// record_batch.
+	// gives; for records without a key the broker chooses one partition for the whole request, unless they have a
+	// message id, which then counts as the key. Required with record_batch.
 	Partition *int32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	// The records to write.
 	//
@@ -286,7 +286,7 @@ type ProduceRequest_Records struct {
 
 type ProduceRequest_RecordBatch struct {
 	// Exactly one record batch in Kafka's format v2 (magic 2), with base offset 0. The broker stores the
-	// batch unchanged.
+	// batch unchanged, unless it has message ids.
 	RecordBatch []byte `protobuf:"bytes,4,opt,name=record_batch,json=recordBatch,proto3,oneof"`
 }
 
@@ -470,7 +470,7 @@ type ProduceResponse struct {
 	// ACKS_NONE.
 	Positions []*RecordPosition `protobuf:"bytes,2,rep,name=positions,proto3" json:"positions,omitempty"`
 	// With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
-	// stored.
+	// stored. Without a producer, records that a header has delayed (`delay.header.enable`) have their ids here too.
 	DelayIds      []string `protobuf:"bytes,3,rep,name=delay_ids,json=delayIds,proto3" json:"delay_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -551,6 +551,10 @@ type ProduceResult struct {
 	// With `delay`: a record for which no id was chosen has this text as its id, followed by the record's index in the
 	// batch as a decimal number.
 	DelayIdPrefix string `protobuf:"bytes,9,opt,name=delay_id_prefix,json=delayIdPrefix,proto3" json:"delay_id_prefix,omitempty"`
+	// The records that were not stored, because their header `thalweg-message-id` repeats an id within the
+	// topic's dedup.window.ms. Sorted by index. Their own offsets stay empty. If the whole batch repeats an
+	// earlier one, base_offset and last_offset are those of the earlier batch.
+	Repeats       []*Repeat `protobuf:"bytes,10,rep,name=repeats,proto3" json:"repeats,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -648,6 +652,68 @@ func (x *ProduceResult) GetDelayIdPrefix() string {
 	return ""
 }
 
+func (x *ProduceResult) GetRepeats() []*Repeat {
+	if x != nil {
+		return x.Repeats
+	}
+	return nil
+}
+
+// A record whose message id the partition has already.
+type Repeat struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record's index among the request's records for this partition.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The offset of the first record with this id.
+	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Repeat) Reset() {
+	*x = Repeat{}
+	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Repeat) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Repeat) ProtoMessage() {}
+
+func (x *Repeat) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
+func (*Repeat) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Repeat) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Repeat) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 // How safely an acknowledged batch is stored.
 type Durability struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -663,7 +729,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +741,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +754,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Durability) GetReplicas() int32 {
@@ -718,14 +784,16 @@ type RecordPosition struct {
 	// The partition.
 	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// The offset; -1 if the record is delayed or was not written. The partition's result gives the reason.
-	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Whether the record repeats a message id, and was not stored. `offset` is then that of the first record.
+	Repeat        bool `protobuf:"varint,3,opt,name=repeat,proto3" json:"repeat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecordPosition) Reset() {
 	*x = RecordPosition{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -737,7 +805,7 @@ func (x *RecordPosition) String() string {
 func (*RecordPosition) ProtoMessage() {}
 
 func (x *RecordPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -750,7 +818,7 @@ func (x *RecordPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPosition.ProtoReflect.Descriptor instead.
 func (*RecordPosition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RecordPosition) GetPartition() int32 {
@@ -765,6 +833,13 @@ func (x *RecordPosition) GetOffset() int64 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *RecordPosition) GetRepeat() bool {
+	if x != nil {
+		return x.Repeat
+	}
+	return false
 }
 
 // One request on a stream.
@@ -790,7 +865,7 @@ type ProduceStreamRequest struct {
 
 func (x *ProduceStreamRequest) Reset() {
 	*x = ProduceStreamRequest{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +877,7 @@ func (x *ProduceStreamRequest) String() string {
 func (*ProduceStreamRequest) ProtoMessage() {}
 
 func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +890,7 @@ func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamRequest.ProtoReflect.Descriptor instead.
 func (*ProduceStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProduceStreamRequest) GetCorrelationId() uint64 {
@@ -868,7 +943,7 @@ type ProduceStreamCommit struct {
 
 func (x *ProduceStreamCommit) Reset() {
 	*x = ProduceStreamCommit{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +955,7 @@ func (x *ProduceStreamCommit) String() string {
 func (*ProduceStreamCommit) ProtoMessage() {}
 
 func (x *ProduceStreamCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +968,7 @@ func (x *ProduceStreamCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamCommit.ProtoReflect.Descriptor instead.
 func (*ProduceStreamCommit) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProduceStreamCommit) GetTransactionalId() string {
@@ -940,7 +1015,7 @@ type ProduceStreamResponse struct {
 
 func (x *ProduceStreamResponse) Reset() {
 	*x = ProduceStreamResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1027,7 @@ func (x *ProduceStreamResponse) String() string {
 func (*ProduceStreamResponse) ProtoMessage() {}
 
 func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1040,7 @@ func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamResponse.ProtoReflect.Descriptor instead.
 func (*ProduceStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProduceStreamResponse) GetEvent() isProduceStreamResponse_Event {
@@ -1026,13 +1101,15 @@ type ProduceStreamOpened struct {
 	// Whether the server knows `delay` and `expected_offset` of a write. Never set these fields otherwise: the records
 	// would be appended at once, and without the condition.
 	AcceptsDelaysAndConditions bool `protobuf:"varint,5,opt,name=accepts_delays_and_conditions,json=acceptsDelaysAndConditions,proto3" json:"accepts_delays_and_conditions,omitempty"`
-	unknownFields              protoimpl.UnknownFields
-	sizeCache                  protoimpl.SizeCache
+	// Whether the server knows the record header `thalweg-message-id`. Otherwise it stores repeats.
+	AcceptsMessageIds bool `protobuf:"varint,6,opt,name=accepts_message_ids,json=acceptsMessageIds,proto3" json:"accepts_message_ids,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ProduceStreamOpened) Reset() {
 	*x = ProduceStreamOpened{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1121,7 @@ func (x *ProduceStreamOpened) String() string {
 func (*ProduceStreamOpened) ProtoMessage() {}
 
 func (x *ProduceStreamOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1134,7 @@ func (x *ProduceStreamOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamOpened.ProtoReflect.Descriptor instead.
 func (*ProduceStreamOpened) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProduceStreamOpened) GetMaxInFlightBytes() uint64 {
@@ -1095,6 +1172,13 @@ func (x *ProduceStreamOpened) GetAcceptsDelaysAndConditions() bool {
 	return false
 }
 
+func (x *ProduceStreamOpened) GetAcceptsMessageIds() bool {
+	if x != nil {
+		return x.AcceptsMessageIds
+	}
+	return false
+}
+
 // The answer to one request.
 type ProduceStreamAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1115,7 +1199,7 @@ type ProduceStreamAck struct {
 
 func (x *ProduceStreamAck) Reset() {
 	*x = ProduceStreamAck{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1211,7 @@ func (x *ProduceStreamAck) String() string {
 func (*ProduceStreamAck) ProtoMessage() {}
 
 func (x *ProduceStreamAck) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1224,7 @@ func (x *ProduceStreamAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamAck.ProtoReflect.Descriptor instead.
 func (*ProduceStreamAck) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ProduceStreamAck) GetCorrelationId() uint64 {
@@ -1221,7 +1305,7 @@ type InitProducerRequest struct {
 
 func (x *InitProducerRequest) Reset() {
 	*x = InitProducerRequest{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1317,7 @@ func (x *InitProducerRequest) String() string {
 func (*InitProducerRequest) ProtoMessage() {}
 
 func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1330,7 @@ func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerRequest.ProtoReflect.Descriptor instead.
 func (*InitProducerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *InitProducerRequest) GetProducerId() int64 {
@@ -1290,7 +1374,7 @@ type InitProducerResponse struct {
 
 func (x *InitProducerResponse) Reset() {
 	*x = InitProducerResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1386,7 @@ func (x *InitProducerResponse) String() string {
 func (*InitProducerResponse) ProtoMessage() {}
 
 func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1399,7 @@ func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerResponse.ProtoReflect.Descriptor instead.
 func (*InitProducerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *InitProducerResponse) GetProducerId() int64 {
@@ -1372,7 +1456,7 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x0fProduceResponse\x123\n" +
 	"\aresults\x18\x01 \x03(\v2\x19.thalweg.v1.ProduceResultR\aresults\x128\n" +
 	"\tpositions\x18\x02 \x03(\v2\x1a.thalweg.v1.RecordPositionR\tpositions\x12\x1b\n" +
-	"\tdelay_ids\x18\x03 \x03(\tR\bdelayIds\"\xed\x02\n" +
+	"\tdelay_ids\x18\x03 \x03(\tR\bdelayIds\"\x9b\x03\n" +
 	"\rProduceResult\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1386,15 +1470,21 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"durability\x18\a \x01(\v2\x16.thalweg.v1.DurabilityR\n" +
 	"durability\x12'\n" +
 	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12&\n" +
-	"\x0fdelay_id_prefix\x18\t \x01(\tR\rdelayIdPrefix\"e\n" +
+	"\x0fdelay_id_prefix\x18\t \x01(\tR\rdelayIdPrefix\x12,\n" +
+	"\arepeats\x18\n" +
+	" \x03(\v2\x12.thalweg.v1.RepeatR\arepeats\"6\n" +
+	"\x06Repeat\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\"e\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\x05R\breplicas\x12\x18\n" +
 	"\afsynced\x18\x02 \x01(\bR\afsynced\x12!\n" +
-	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"F\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\"^\n" +
 	"\x0eRecordPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x03R\x06offset\"\xeb\x01\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x16\n" +
+	"\x06repeat\x18\x03 \x01(\bR\x06repeat\"\xeb\x01\n" +
 	"\x14ProduceStreamRequest\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x124\n" +
 	"\aproduce\x18\x02 \x01(\v2\x1a.thalweg.v1.ProduceRequestR\aproduce\x12=\n" +
@@ -1409,13 +1499,14 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x15ProduceStreamResponse\x129\n" +
 	"\x06opened\x18\x01 \x01(\v2\x1f.thalweg.v1.ProduceStreamOpenedH\x00R\x06opened\x120\n" +
 	"\x03ack\x18\x02 \x01(\v2\x1c.thalweg.v1.ProduceStreamAckH\x00R\x03ackB\a\n" +
-	"\x05event\"\x96\x02\n" +
+	"\x05event\"\xc6\x02\n" +
 	"\x13ProduceStreamOpened\x12-\n" +
 	"\x13max_in_flight_bytes\x18\x01 \x01(\x04R\x10maxInFlightBytes\x12*\n" +
 	"\x11max_request_bytes\x18\x02 \x01(\x04R\x0fmaxRequestBytes\x12'\n" +
 	"\x0faccepts_commits\x18\x03 \x01(\bR\x0eacceptsCommits\x128\n" +
 	"\x18accepts_next_transaction\x18\x04 \x01(\bR\x16acceptsNextTransaction\x12A\n" +
-	"\x1daccepts_delays_and_conditions\x18\x05 \x01(\bR\x1aacceptsDelaysAndConditions\"\xf7\x01\n" +
+	"\x1daccepts_delays_and_conditions\x18\x05 \x01(\bR\x1aacceptsDelaysAndConditions\x12.\n" +
+	"\x13accepts_message_ids\x18\x06 \x01(\bR\x11acceptsMessageIds\"\xf7\x01\n" +
 	"\x10ProduceStreamAck\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x129\n" +
 	"\bresponse\x18\x02 \x01(\v2\x1b.thalweg.v1.ProduceResponseH\x00R\bresponse\x12)\n" +
@@ -1459,7 +1550,7 @@ func file_thalweg_v1_producer_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_producer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_producer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_thalweg_v1_producer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_thalweg_v1_producer_proto_goTypes = []any{
 	(Acks)(0),                     // 0: thalweg.v1.Acks
 	(*ProduceRequest)(nil),        // 1: thalweg.v1.ProduceRequest
@@ -1467,51 +1558,53 @@ var file_thalweg_v1_producer_proto_goTypes = []any{
 	(*ProducerSequence)(nil),      // 3: thalweg.v1.ProducerSequence
 	(*ProduceResponse)(nil),       // 4: thalweg.v1.ProduceResponse
 	(*ProduceResult)(nil),         // 5: thalweg.v1.ProduceResult
-	(*Durability)(nil),            // 6: thalweg.v1.Durability
-	(*RecordPosition)(nil),        // 7: thalweg.v1.RecordPosition
-	(*ProduceStreamRequest)(nil),  // 8: thalweg.v1.ProduceStreamRequest
-	(*ProduceStreamCommit)(nil),   // 9: thalweg.v1.ProduceStreamCommit
-	(*ProduceStreamResponse)(nil), // 10: thalweg.v1.ProduceStreamResponse
-	(*ProduceStreamOpened)(nil),   // 11: thalweg.v1.ProduceStreamOpened
-	(*ProduceStreamAck)(nil),      // 12: thalweg.v1.ProduceStreamAck
-	(*InitProducerRequest)(nil),   // 13: thalweg.v1.InitProducerRequest
-	(*InitProducerResponse)(nil),  // 14: thalweg.v1.InitProducerResponse
-	(*RecordSet)(nil),             // 15: thalweg.v1.RecordSet
-	(Compression)(0),              // 16: thalweg.v1.Compression
-	(Routing)(0),                  // 17: thalweg.v1.Routing
-	(*Error)(nil),                 // 18: thalweg.v1.Error
-	(*TraceContext)(nil),          // 19: thalweg.v1.TraceContext
+	(*Repeat)(nil),                // 6: thalweg.v1.Repeat
+	(*Durability)(nil),            // 7: thalweg.v1.Durability
+	(*RecordPosition)(nil),        // 8: thalweg.v1.RecordPosition
+	(*ProduceStreamRequest)(nil),  // 9: thalweg.v1.ProduceStreamRequest
+	(*ProduceStreamCommit)(nil),   // 10: thalweg.v1.ProduceStreamCommit
+	(*ProduceStreamResponse)(nil), // 11: thalweg.v1.ProduceStreamResponse
+	(*ProduceStreamOpened)(nil),   // 12: thalweg.v1.ProduceStreamOpened
+	(*ProduceStreamAck)(nil),      // 13: thalweg.v1.ProduceStreamAck
+	(*InitProducerRequest)(nil),   // 14: thalweg.v1.InitProducerRequest
+	(*InitProducerResponse)(nil),  // 15: thalweg.v1.InitProducerResponse
+	(*RecordSet)(nil),             // 16: thalweg.v1.RecordSet
+	(Compression)(0),              // 17: thalweg.v1.Compression
+	(Routing)(0),                  // 18: thalweg.v1.Routing
+	(*Error)(nil),                 // 19: thalweg.v1.Error
+	(*TraceContext)(nil),          // 20: thalweg.v1.TraceContext
 }
 var file_thalweg_v1_producer_proto_depIdxs = []int32{
-	15, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
+	16, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
 	0,  // 1: thalweg.v1.ProduceRequest.acks:type_name -> thalweg.v1.Acks
-	16, // 2: thalweg.v1.ProduceRequest.compression:type_name -> thalweg.v1.Compression
-	17, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
+	17, // 2: thalweg.v1.ProduceRequest.compression:type_name -> thalweg.v1.Compression
+	18, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
 	3,  // 4: thalweg.v1.ProduceRequest.producer:type_name -> thalweg.v1.ProducerSequence
 	2,  // 5: thalweg.v1.ProduceRequest.delay:type_name -> thalweg.v1.Delay
 	5,  // 6: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
-	7,  // 7: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
-	6,  // 8: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
-	18, // 9: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
-	1,  // 10: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
-	19, // 11: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
-	9,  // 12: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
-	11, // 13: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
-	12, // 14: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
-	4,  // 15: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
-	18, // 16: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
-	14, // 17: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
-	1,  // 18: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
-	8,  // 19: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
-	13, // 20: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
-	4,  // 21: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
-	10, // 22: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
-	14, // 23: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
-	21, // [21:24] is the sub-list for method output_type
-	18, // [18:21] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	8,  // 7: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
+	7,  // 8: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
+	19, // 9: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
+	6,  // 10: thalweg.v1.ProduceResult.repeats:type_name -> thalweg.v1.Repeat
+	1,  // 11: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
+	20, // 12: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
+	10, // 13: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
+	12, // 14: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
+	13, // 15: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
+	4,  // 16: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
+	19, // 17: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
+	15, // 18: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
+	1,  // 19: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
+	9,  // 20: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
+	14, // 21: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
+	4,  // 22: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
+	11, // 23: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
+	15, // 24: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
+	22, // [22:25] is the sub-list for method output_type
+	19, // [19:22] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_producer_proto_init() }
@@ -1529,22 +1622,22 @@ func file_thalweg_v1_producer_proto_init() {
 		(*Delay_AfterMs)(nil),
 		(*Delay_AtMs)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[9].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[10].OneofWrappers = []any{
 		(*ProduceStreamResponse_Opened)(nil),
 		(*ProduceStreamResponse_Ack)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[11].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[12].OneofWrappers = []any{
 		(*ProduceStreamAck_Response)(nil),
 		(*ProduceStreamAck_Error)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[12].OneofWrappers = []any{}
+	file_thalweg_v1_producer_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_producer_proto_rawDesc), len(file_thalweg_v1_producer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

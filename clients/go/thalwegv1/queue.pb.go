@@ -27,8 +27,8 @@ type Outcome int32
 const (
 	// Not set: the same as OUTCOME_ACCEPT.
 	Outcome_OUTCOME_UNSPECIFIED Outcome = 0
-	// The record is done, and is not delivered again. This also works after the lock has expired, until the record is
-	// delivered again or is dead.
+	// The record is done, and is not delivered again. This also works after the lock has expired, and if the record
+	// has died since, but not while the record is locked again.
 	Outcome_OUTCOME_ACCEPT Outcome = 1
 	// The work has failed. The record is delivered again after a pause. After its last delivery, it is dead.
 	Outcome_OUTCOME_RELEASE Outcome = 2
@@ -39,6 +39,9 @@ const (
 	// The work has not begun, for example because the worker stops. The record is delivered again at once, and this
 	// delivery does not count.
 	Outcome_OUTCOME_RETURN Outcome = 5
+	// The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count. Needs
+	// feature level 19.
+	Outcome_OUTCOME_SNOOZE Outcome = 6
 )
 
 // Enum value maps for Outcome.
@@ -50,6 +53,7 @@ var (
 		3: "OUTCOME_REJECT",
 		4: "OUTCOME_RENEW",
 		5: "OUTCOME_RETURN",
+		6: "OUTCOME_SNOOZE",
 	}
 	Outcome_value = map[string]int32{
 		"OUTCOME_UNSPECIFIED": 0,
@@ -58,6 +62,7 @@ var (
 		"OUTCOME_REJECT":      3,
 		"OUTCOME_RENEW":       4,
 		"OUTCOME_RETURN":      5,
+		"OUTCOME_SNOOZE":      6,
 	}
 )
 
@@ -520,8 +525,11 @@ type Delivery struct {
 	DeliveryCount uint32 `protobuf:"varint,6,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
 	// Whether the records are dead if this delivery fails.
 	IsLastDelivery bool `protobuf:"varint,7,opt,name=is_last_delivery,json=isLastDelivery,proto3" json:"is_last_delivery,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The time until the queue's job timeout, in milliseconds. The worker should then cancel the work. One second
+	// later, the lock expires despite renewals. Absent: the queue has no job timeout.
+	TimeoutMs     *uint32 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3,oneof" json:"timeout_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Delivery) Reset() {
@@ -603,6 +611,13 @@ func (x *Delivery) GetIsLastDelivery() bool {
 	return false
 }
 
+func (x *Delivery) GetTimeoutMs() uint32 {
+	if x != nil && x.TimeoutMs != nil {
+		return *x.TimeoutMs
+	}
+	return 0
+}
+
 // The outcome for locked records of one partition.
 type Settlement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -619,7 +634,8 @@ type Settlement struct {
 	// The outcome. Default: accept.
 	Outcome Outcome `protobuf:"varint,6,opt,name=outcome,proto3,enum=thalweg.v1.Outcome" json:"outcome,omitempty"`
 	// In milliseconds. With OUTCOME_RELEASE: the pause, at most 24 h; default: by the queue's settings. With
-	// OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration.
+	// OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration. With
+	// OUTCOME_SNOOZE: the pause, at most 24 h; required.
 	DurationMs *uint32 `protobuf:"varint,7,opt,name=duration_ms,json=durationMs,proto3,oneof" json:"duration_ms,omitempty"`
 	// With OUTCOME_RELEASE and OUTCOME_REJECT: why the work has failed. A dead letter has the first 256 bytes.
 	Reason        string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1016,7 +1032,10 @@ type ConfigureQueueRequest struct {
 	// The settings that go back to their defaults.
 	Unset []string `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`
 	// Only check the changes.
-	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Topics that the queue reads from now on, besides those that it reads already. It then has a backlog before its
+	// first worker connects. They must exist. Needs the rights of a worker, and feature level 19.
+	Topics        []string `protobuf:"bytes,20,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1079,11 +1098,20 @@ func (x *ConfigureQueueRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *ConfigureQueueRequest) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
 // The result of a change of settings.
 type ConfigureQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All settings after the change.
-	Settings      []*QueueSetting `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*QueueSetting `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty"`
+	// The topics of the request. A broker that is too old to add them leaves this empty.
+	Topics        []string `protobuf:"bytes,20,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1121,6 +1149,13 @@ func (*ConfigureQueueResponse) Descriptor() ([]byte, []int) {
 func (x *ConfigureQueueResponse) GetSettings() []*QueueSetting {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *ConfigureQueueResponse) GetTopics() []string {
+	if x != nil {
+		return x.Topics
 	}
 	return nil
 }
@@ -1266,6 +1301,11 @@ type DescribeQueueResponse struct {
 	Partitions []*QueuePartition `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// The id of the coordinator that serves the queue.
 	CoordinatorId int32 `protobuf:"varint,5,opt,name=coordinator_id,json=coordinatorId,proto3" json:"coordinator_id,omitempty"`
+	// Whether the queue delivers nothing because of the setting share.paused.
+	IsPaused bool `protobuf:"varint,6,opt,name=is_paused,json=isPaused,proto3" json:"is_paused,omitempty"`
+	// The records that are waiting or locked: the number by which to scale the workers. Absent if it is not known: a
+	// leader does not answer, the queue reads no topic yet, or the caller may not describe all its topics.
+	Backlog       *int64 `protobuf:"varint,20,opt,name=backlog,proto3,oneof" json:"backlog,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1331,6 +1371,20 @@ func (x *DescribeQueueResponse) GetPartitions() []*QueuePartition {
 func (x *DescribeQueueResponse) GetCoordinatorId() int32 {
 	if x != nil {
 		return x.CoordinatorId
+	}
+	return 0
+}
+
+func (x *DescribeQueueResponse) GetIsPaused() bool {
+	if x != nil {
+		return x.IsPaused
+	}
+	return false
+}
+
+func (x *DescribeQueueResponse) GetBacklog() int64 {
+	if x != nil && x.Backlog != nil {
+		return *x.Backlog
 	}
 	return 0
 }
@@ -1456,7 +1510,14 @@ type QueuePartition struct {
 	// The offset up to which the queue knows the partition's records.
 	ScannedOffset int64 `protobuf:"varint,12,opt,name=scanned_offset,json=scannedOffset,proto3" json:"scanned_offset,omitempty"`
 	// The high watermark. Absent: the leader does not answer, so `waiting` may be too low.
-	LogEndOffset  *int64 `protobuf:"varint,13,opt,name=log_end_offset,json=logEndOffset,proto3,oneof" json:"log_end_offset,omitempty"`
+	LogEndOffset *int64 `protobuf:"varint,13,opt,name=log_end_offset,json=logEndOffset,proto3,oneof" json:"log_end_offset,omitempty"`
+	// How many records were accepted. This total and the next two are absent below feature level 19.
+	AcceptedTotal *int64 `protobuf:"varint,14,opt,name=accepted_total,json=acceptedTotal,proto3,oneof" json:"accepted_total,omitempty"`
+	// How many deliveries have failed, apart from those after which the record was dead.
+	RetriedTotal *int64 `protobuf:"varint,15,opt,name=retried_total,json=retriedTotal,proto3,oneof" json:"retried_total,omitempty"`
+	// How many records were deleted from the log before they were accepted or dead. Behind `scanned_offset`, each
+	// offset that retention or a trim deletes counts, and none that compaction deletes.
+	ExpiredTotal  *int64 `protobuf:"varint,16,opt,name=expired_total,json=expiredTotal,proto3,oneof" json:"expired_total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1582,6 +1643,27 @@ func (x *QueuePartition) GetLogEndOffset() int64 {
 	return 0
 }
 
+func (x *QueuePartition) GetAcceptedTotal() int64 {
+	if x != nil && x.AcceptedTotal != nil {
+		return *x.AcceptedTotal
+	}
+	return 0
+}
+
+func (x *QueuePartition) GetRetriedTotal() int64 {
+	if x != nil && x.RetriedTotal != nil {
+		return *x.RetriedTotal
+	}
+	return 0
+}
+
+func (x *QueuePartition) GetExpiredTotal() int64 {
+	if x != nil && x.ExpiredTotal != nil {
+		return *x.ExpiredTotal
+	}
+	return 0
+}
+
 // Selects dead records.
 type ListDeadRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1661,7 +1743,9 @@ type ListDeadRecordsResponse struct {
 	// The ranges, ordered by topic, partition and offset.
 	Ranges []*DeadRecords `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// Whether there is another page.
-	HasMore       bool `protobuf:"varint,2,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	HasMore bool `protobuf:"varint,2,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	// On the first page: see RetryDeadRecordsResponse.only_in_letters.
+	OnlyInLetters int64 `protobuf:"varint,3,opt,name=only_in_letters,json=onlyInLetters,proto3" json:"only_in_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1708,6 +1792,13 @@ func (x *ListDeadRecordsResponse) GetHasMore() bool {
 		return x.HasMore
 	}
 	return false
+}
+
+func (x *ListDeadRecordsResponse) GetOnlyInLetters() int64 {
+	if x != nil {
+		return x.OnlyInLetters
+	}
+	return 0
 }
 
 // Dead records with consecutive offsets.
@@ -1887,7 +1978,10 @@ func (x *RetryDeadRecordsRequest) GetOffset() int64 {
 type RetryDeadRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many records wait for a worker again.
-	Records       int64 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	Records int64 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	// How many dead records only RedriveDeadLetters can send back, unless their letters have expired: those that are no
+	// longer listed, and those of an interrupted redrive.
+	OnlyInLetters int64 `protobuf:"varint,2,opt,name=only_in_letters,json=onlyInLetters,proto3" json:"only_in_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1929,6 +2023,598 @@ func (x *RetryDeadRecordsResponse) GetRecords() int64 {
 	return 0
 }
 
+func (x *RetryDeadRecordsResponse) GetOnlyInLetters() int64 {
+	if x != nil {
+		return x.OnlyInLetters
+	}
+	return 0
+}
+
+// One step of a redrive.
+type RedriveDeadLettersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's id.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Only the letters for records of this topic; empty: all topics.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Only those of this partition. Needs `topic`.
+	Partition *int32 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// Only that of the record at this offset. Needs `partition`.
+	Offset *int64 `protobuf:"varint,4,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	// Also write letters whose records the queue does not remember, for example because the queue or the topic was
+	// created again. Their jobs may be done already.
+	IncludeUnknown bool `protobuf:"varint,5,opt,name=include_unknown,json=includeUnknown,proto3" json:"include_unknown,omitempty"`
+	// The `resume` of the previous answer. Absent: a new redrive.
+	Resume        *RedrivePosition `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveDeadLettersRequest) Reset() {
+	*x = RedriveDeadLettersRequest{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveDeadLettersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveDeadLettersRequest) ProtoMessage() {}
+
+func (x *RedriveDeadLettersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveDeadLettersRequest.ProtoReflect.Descriptor instead.
+func (*RedriveDeadLettersRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RedriveDeadLettersRequest) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *RedriveDeadLettersRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RedriveDeadLettersRequest) GetPartition() int32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersRequest) GetOffset() int64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersRequest) GetIncludeUnknown() bool {
+	if x != nil {
+		return x.IncludeUnknown
+	}
+	return false
+}
+
+func (x *RedriveDeadLettersRequest) GetResume() *RedrivePosition {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
+// The result of one step of a redrive.
+type RedriveDeadLettersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many letters were written to their topics.
+	Records int64 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	// How many of them the queue could not check: those that a user has written or changed, or that it does not remember.
+	Unverified int64 `protobuf:"varint,2,opt,name=unverified,proto3" json:"unverified,omitempty"`
+	// How many letters were left out because their records are no longer dead.
+	Skipped int64 `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The letters that could not be written. Their records stay dead, and the next redrive tries them again.
+	Refused []*RefusedLetter `protobuf:"bytes,4,rep,name=refused,proto3" json:"refused,omitempty"`
+	// Where the next call continues. Absent: the redrive is complete.
+	Resume *RedrivePosition `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
+	// In the first answer: how many dead records are left out because they have no letter yet.
+	Uncopied      int64 `protobuf:"varint,6,opt,name=uncopied,proto3" json:"uncopied,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveDeadLettersResponse) Reset() {
+	*x = RedriveDeadLettersResponse{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveDeadLettersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveDeadLettersResponse) ProtoMessage() {}
+
+func (x *RedriveDeadLettersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveDeadLettersResponse.ProtoReflect.Descriptor instead.
+func (*RedriveDeadLettersResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RedriveDeadLettersResponse) GetRecords() int64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetUnverified() int64 {
+	if x != nil {
+		return x.Unverified
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *RedriveDeadLettersResponse) GetRefused() []*RefusedLetter {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
+func (x *RedriveDeadLettersResponse) GetResume() *RedrivePosition {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
+func (x *RedriveDeadLettersResponse) GetUncopied() int64 {
+	if x != nil {
+		return x.Uncopied
+	}
+	return 0
+}
+
+// How far a redrive has come. Pass it on unchanged.
+type RedrivePosition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random number for the redrive.
+	RedriveId uint64 `protobuf:"fixed64,1,opt,name=redrive_id,json=redriveId,proto3" json:"redrive_id,omitempty"`
+	// The id of the dead-letter topic.
+	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// For each of its partitions: the offset of the next letter.
+	NextOffsets []int64 `protobuf:"varint,3,rep,packed,name=next_offsets,json=nextOffsets,proto3" json:"next_offsets,omitempty"`
+	// For each of its partitions: the end when the redrive began.
+	EndOffsets    []int64 `protobuf:"varint,4,rep,packed,name=end_offsets,json=endOffsets,proto3" json:"end_offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedrivePosition) Reset() {
+	*x = RedrivePosition{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedrivePosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedrivePosition) ProtoMessage() {}
+
+func (x *RedrivePosition) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedrivePosition.ProtoReflect.Descriptor instead.
+func (*RedrivePosition) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RedrivePosition) GetRedriveId() uint64 {
+	if x != nil {
+		return x.RedriveId
+	}
+	return 0
+}
+
+func (x *RedrivePosition) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *RedrivePosition) GetNextOffsets() []int64 {
+	if x != nil {
+		return x.NextOffsets
+	}
+	return nil
+}
+
+func (x *RedrivePosition) GetEndOffsets() []int64 {
+	if x != nil {
+		return x.EndOffsets
+	}
+	return nil
+}
+
+// A letter that a redrive could not write to its topic.
+type RefusedLetter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its partition in the dead-letter topic.
+	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Its offset in the dead-letter topic.
+	Offset int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The reason.
+	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// Whether the letter itself is of no use: it lacks parts of its record, or names no topic of the queue.
+	IsUnusable    bool `protobuf:"varint,4,opt,name=is_unusable,json=isUnusable,proto3" json:"is_unusable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedLetter) Reset() {
+	*x = RefusedLetter{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedLetter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedLetter) ProtoMessage() {}
+
+func (x *RefusedLetter) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedLetter.ProtoReflect.Descriptor instead.
+func (*RefusedLetter) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RefusedLetter) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RefusedLetter) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *RefusedLetter) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *RefusedLetter) GetIsUnusable() bool {
+	if x != nil {
+		return x.IsUnusable
+	}
+	return false
+}
+
+// Names a dead record.
+type GetDeadRecordRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's id.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The record's topic.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Its partition.
+	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Its offset.
+	Offset        int64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetDeadRecordRequest) Reset() {
+	*x = GetDeadRecordRequest{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetDeadRecordRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetDeadRecordRequest) ProtoMessage() {}
+
+func (x *GetDeadRecordRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetDeadRecordRequest.ProtoReflect.Descriptor instead.
+func (*GetDeadRecordRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *GetDeadRecordRequest) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *GetDeadRecordRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *GetDeadRecordRequest) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *GetDeadRecordRequest) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// A dead record.
+type GetDeadRecordResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where it is, and why it is dead.
+	Dead *DeadRecords `protobuf:"bytes,1,opt,name=dead,proto3" json:"dead,omitempty"`
+	// Its content. Absent: its topic no longer has it.
+	Record        *Record `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetDeadRecordResponse) Reset() {
+	*x = GetDeadRecordResponse{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetDeadRecordResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetDeadRecordResponse) ProtoMessage() {}
+
+func (x *GetDeadRecordResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetDeadRecordResponse.ProtoReflect.Descriptor instead.
+func (*GetDeadRecordResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *GetDeadRecordResponse) GetDead() *DeadRecords {
+	if x != nil {
+		return x.Dead
+	}
+	return nil
+}
+
+func (x *GetDeadRecordResponse) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+// Selects the dead records to give up. It needs either `offset` or `all`.
+type DiscardDeadRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue's id.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Only this topic; empty: all topics that the caller may read.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Only this partition. Needs `topic`.
+	Partition *int32 `protobuf:"varint,3,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// Only the record at this offset. Needs `partition`.
+	Offset *int64 `protobuf:"varint,4,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	// All dead records of the queue, the topic or the partition.
+	All           bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscardDeadRecordsRequest) Reset() {
+	*x = DiscardDeadRecordsRequest{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscardDeadRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscardDeadRecordsRequest) ProtoMessage() {}
+
+func (x *DiscardDeadRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscardDeadRecordsRequest.ProtoReflect.Descriptor instead.
+func (*DiscardDeadRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *DiscardDeadRecordsRequest) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *DiscardDeadRecordsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DiscardDeadRecordsRequest) GetPartition() int32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *DiscardDeadRecordsRequest) GetOffset() int64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *DiscardDeadRecordsRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+// The result of giving up dead records.
+type DiscardDeadRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many records were dead, and are discarded.
+	Records       int64 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscardDeadRecordsResponse) Reset() {
+	*x = DiscardDeadRecordsResponse{}
+	mi := &file_thalweg_v1_queue_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscardDeadRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscardDeadRecordsResponse) ProtoMessage() {}
+
+func (x *DiscardDeadRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_queue_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscardDeadRecordsResponse.ProtoReflect.Descriptor instead.
+func (*DiscardDeadRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_queue_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *DiscardDeadRecordsResponse) GetRecords() int64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
 var File_thalweg_v1_queue_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_queue_proto_rawDesc = "" +
@@ -1963,7 +2649,7 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\vWorkSettled\x12\x1b\n" +
 	"\tsettle_id\x18\x01 \x01(\x04R\bsettleId\x125\n" +
 	"\bfailures\x18\x02 \x03(\v2\x19.thalweg.v1.SettleFailureR\bfailures\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xef\x01\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xa2\x02\n" +
 	"\bDelivery\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12,\n" +
@@ -1971,7 +2657,10 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\alock_id\x18\x04 \x01(\x06R\x06lockId\x12\x17\n" +
 	"\alock_ms\x18\x05 \x01(\rR\x06lockMs\x12%\n" +
 	"\x0edelivery_count\x18\x06 \x01(\rR\rdeliveryCount\x12(\n" +
-	"\x10is_last_delivery\x18\a \x01(\bR\x0eisLastDelivery\"\xa4\x02\n" +
+	"\x10is_last_delivery\x18\a \x01(\bR\x0eisLastDelivery\x12\"\n" +
+	"\n" +
+	"timeout_ms\x18\b \x01(\rH\x00R\ttimeoutMs\x88\x01\x01B\r\n" +
+	"\v_timeout_ms\"\xa4\x02\n" +
 	"\n" +
 	"Settlement\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
@@ -2011,17 +2700,19 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x128\n" +
 	"\vsettlements\x18\x02 \x03(\v2\x16.thalweg.v1.SettlementR\vsettlements\"G\n" +
 	"\x0eSettleResponse\x125\n" +
-	"\bfailures\x18\x01 \x03(\v2\x19.thalweg.v1.SettleFailureR\bfailures\"\xe3\x01\n" +
+	"\bfailures\x18\x01 \x03(\v2\x19.thalweg.v1.SettleFailureR\bfailures\"\xfb\x01\n" +
 	"\x15ConfigureQueueRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12<\n" +
 	"\x03set\x18\x02 \x03(\v2*.thalweg.v1.ConfigureQueueRequest.SetEntryR\x03set\x12\x14\n" +
 	"\x05unset\x18\x03 \x03(\tR\x05unset\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x1a6\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12\x16\n" +
+	"\x06topics\x18\x14 \x03(\tR\x06topics\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"f\n" +
 	"\x16ConfigureQueueResponse\x124\n" +
-	"\bsettings\x18\x01 \x03(\v2\x18.thalweg.v1.QueueSettingR\bsettings\"o\n" +
+	"\bsettings\x18\x01 \x03(\v2\x18.thalweg.v1.QueueSettingR\bsettings\x12\x16\n" +
+	"\x06topics\x18\x14 \x03(\tR\x06topics\"o\n" +
 	"\fQueueSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12#\n" +
@@ -2029,7 +2720,7 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\x03doc\x18\x04 \x01(\tR\x03doc\"V\n" +
 	"\x14DescribeQueueRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12#\n" +
-	"\rsettings_only\x18\x02 \x01(\bR\fsettingsOnly\"\xfe\x01\n" +
+	"\rsettings_only\x18\x02 \x01(\bR\fsettingsOnly\"\xc6\x02\n" +
 	"\x15DescribeQueueResponse\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x124\n" +
 	"\bsettings\x18\x02 \x03(\v2\x18.thalweg.v1.QueueSettingR\bsettings\x121\n" +
@@ -2037,14 +2728,18 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x04 \x03(\v2\x1a.thalweg.v1.QueuePartitionR\n" +
 	"partitions\x12%\n" +
-	"\x0ecoordinator_id\x18\x05 \x01(\x05R\rcoordinatorId\"\xae\x01\n" +
+	"\x0ecoordinator_id\x18\x05 \x01(\x05R\rcoordinatorId\x12\x1b\n" +
+	"\tis_paused\x18\x06 \x01(\bR\bisPaused\x12\x1d\n" +
+	"\abacklog\x18\x14 \x01(\x03H\x00R\abacklog\x88\x01\x01B\n" +
+	"\n" +
+	"\b_backlog\"\xae\x01\n" +
 	"\vQueueWorker\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x16\n" +
 	"\x06topics\x18\x04 \x03(\tR\x06topics\x12\x16\n" +
 	"\x06locked\x18\x05 \x01(\x03R\x06locked\x12!\n" +
-	"\fmember_epoch\x18\x06 \x01(\x05R\vmemberEpoch\"\xd4\x03\n" +
+	"\fmember_epoch\x18\x06 \x01(\x05R\vmemberEpoch\"\x8b\x05\n" +
 	"\x0eQueuePartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12&\n" +
@@ -2060,20 +2755,27 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	" \x01(\x03H\x01R\voldestAgeMs\x88\x01\x01\x12\x18\n" +
 	"\aproblem\x18\v \x01(\tR\aproblem\x12%\n" +
 	"\x0escanned_offset\x18\f \x01(\x03R\rscannedOffset\x12)\n" +
-	"\x0elog_end_offset\x18\r \x01(\x03H\x02R\flogEndOffset\x88\x01\x01B\x0f\n" +
+	"\x0elog_end_offset\x18\r \x01(\x03H\x02R\flogEndOffset\x88\x01\x01\x12*\n" +
+	"\x0eaccepted_total\x18\x0e \x01(\x03H\x03R\racceptedTotal\x88\x01\x01\x12(\n" +
+	"\rretried_total\x18\x0f \x01(\x03H\x04R\fretriedTotal\x88\x01\x01\x12(\n" +
+	"\rexpired_total\x18\x10 \x01(\x03H\x05R\fexpiredTotal\x88\x01\x01B\x0f\n" +
 	"\r_start_offsetB\x10\n" +
 	"\x0e_oldest_age_msB\x11\n" +
-	"\x0f_log_end_offset\"\xa8\x01\n" +
+	"\x0f_log_end_offsetB\x11\n" +
+	"\x0f_accepted_totalB\x10\n" +
+	"\x0e_retried_totalB\x10\n" +
+	"\x0e_expired_total\"\xa8\x01\n" +
 	"\x16ListDeadRecordsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12 \n" +
 	"\tpage_size\x18\x03 \x01(\rH\x00R\bpageSize\x88\x01\x01\x12-\n" +
 	"\x05after\x18\x04 \x01(\v2\x17.thalweg.v1.DeadRecordsR\x05afterB\f\n" +
 	"\n" +
-	"_page_size\"e\n" +
+	"_page_size\"\x8d\x01\n" +
 	"\x17ListDeadRecordsResponse\x12/\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x17.thalweg.v1.DeadRecordsR\x06ranges\x12\x19\n" +
-	"\bhas_more\x18\x02 \x01(\bR\ahasMore\"\xd6\x01\n" +
+	"\bhas_more\x18\x02 \x01(\bR\ahasMore\x12&\n" +
+	"\x0fonly_in_letters\x18\x03 \x01(\x03R\ronlyInLetters\"\xd6\x01\n" +
 	"\vDeadRecords\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -2090,16 +2792,69 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03H\x01R\x06offset\x88\x01\x01B\f\n" +
 	"\n" +
 	"_partitionB\t\n" +
-	"\a_offset\"4\n" +
+	"\a_offset\"\\\n" +
 	"\x18RetryDeadRecordsResponse\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x03R\arecords*\x86\x01\n" +
+	"\arecords\x18\x01 \x01(\x03R\arecords\x12&\n" +
+	"\x0fonly_in_letters\x18\x02 \x01(\x03R\ronlyInLetters\"\x83\x02\n" +
+	"\x19RedriveDeadLettersRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12!\n" +
+	"\tpartition\x18\x03 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12\x1b\n" +
+	"\x06offset\x18\x04 \x01(\x03H\x01R\x06offset\x88\x01\x01\x12'\n" +
+	"\x0finclude_unknown\x18\x05 \x01(\bR\x0eincludeUnknown\x123\n" +
+	"\x06resume\x18\x06 \x01(\v2\x1b.thalweg.v1.RedrivePositionR\x06resumeB\f\n" +
+	"\n" +
+	"_partitionB\t\n" +
+	"\a_offset\"\xf6\x01\n" +
+	"\x1aRedriveDeadLettersResponse\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x03R\arecords\x12\x1e\n" +
+	"\n" +
+	"unverified\x18\x02 \x01(\x03R\n" +
+	"unverified\x12\x18\n" +
+	"\askipped\x18\x03 \x01(\x03R\askipped\x123\n" +
+	"\arefused\x18\x04 \x03(\v2\x19.thalweg.v1.RefusedLetterR\arefused\x123\n" +
+	"\x06resume\x18\x05 \x01(\v2\x1b.thalweg.v1.RedrivePositionR\x06resume\x12\x1a\n" +
+	"\buncopied\x18\x06 \x01(\x03R\buncopied\"\x8f\x01\n" +
+	"\x0fRedrivePosition\x12\x1d\n" +
+	"\n" +
+	"redrive_id\x18\x01 \x01(\x06R\tredriveId\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12!\n" +
+	"\fnext_offsets\x18\x03 \x03(\x03R\vnextOffsets\x12\x1f\n" +
+	"\vend_offsets\x18\x04 \x03(\x03R\n" +
+	"endOffsets\"\x8f\x01\n" +
+	"\rRefusedLetter\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12'\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12\x1f\n" +
+	"\vis_unusable\x18\x04 \x01(\bR\n" +
+	"isUnusable\"}\n" +
+	"\x14GetDeadRecordRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x03R\x06offset\"p\n" +
+	"\x15GetDeadRecordResponse\x12+\n" +
+	"\x04dead\x18\x01 \x01(\v2\x17.thalweg.v1.DeadRecordsR\x04dead\x12*\n" +
+	"\x06record\x18\x02 \x01(\v2\x12.thalweg.v1.RecordR\x06record\"\xb7\x01\n" +
+	"\x19DiscardDeadRecordsRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12!\n" +
+	"\tpartition\x18\x03 \x01(\x05H\x00R\tpartition\x88\x01\x01\x12\x1b\n" +
+	"\x06offset\x18\x04 \x01(\x03H\x01R\x06offset\x88\x01\x01\x12\x10\n" +
+	"\x03all\x18\x05 \x01(\bR\x03allB\f\n" +
+	"\n" +
+	"_partitionB\t\n" +
+	"\a_offset\"6\n" +
+	"\x1aDiscardDeadRecordsResponse\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x03R\arecords*\x9a\x01\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eOUTCOME_ACCEPT\x10\x01\x12\x13\n" +
 	"\x0fOUTCOME_RELEASE\x10\x02\x12\x12\n" +
 	"\x0eOUTCOME_REJECT\x10\x03\x12\x11\n" +
 	"\rOUTCOME_RENEW\x10\x04\x12\x12\n" +
-	"\x0eOUTCOME_RETURN\x10\x052\xbc\x04\n" +
+	"\x0eOUTCOME_RETURN\x10\x05\x12\x12\n" +
+	"\x0eOUTCOME_SNOOZE\x10\x062\xdc\x06\n" +
 	"\fQueueService\x12=\n" +
 	"\x04Work\x12\x17.thalweg.v1.WorkRequest\x1a\x18.thalweg.v1.WorkResponse(\x010\x01\x12B\n" +
 	"\aReceive\x12\x1a.thalweg.v1.ReceiveRequest\x1a\x1b.thalweg.v1.ReceiveResponse\x12?\n" +
@@ -2107,7 +2862,10 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\x0eConfigureQueue\x12!.thalweg.v1.ConfigureQueueRequest\x1a\".thalweg.v1.ConfigureQueueResponse\x12T\n" +
 	"\rDescribeQueue\x12 .thalweg.v1.DescribeQueueRequest\x1a!.thalweg.v1.DescribeQueueResponse\x12Z\n" +
 	"\x0fListDeadRecords\x12\".thalweg.v1.ListDeadRecordsRequest\x1a#.thalweg.v1.ListDeadRecordsResponse\x12]\n" +
-	"\x10RetryDeadRecords\x12#.thalweg.v1.RetryDeadRecordsRequest\x1a$.thalweg.v1.RetryDeadRecordsResponseBN\n" +
+	"\x10RetryDeadRecords\x12#.thalweg.v1.RetryDeadRecordsRequest\x1a$.thalweg.v1.RetryDeadRecordsResponse\x12c\n" +
+	"\x12RedriveDeadLetters\x12%.thalweg.v1.RedriveDeadLettersRequest\x1a&.thalweg.v1.RedriveDeadLettersResponse\x12T\n" +
+	"\rGetDeadRecord\x12 .thalweg.v1.GetDeadRecordRequest\x1a!.thalweg.v1.GetDeadRecordResponse\x12c\n" +
+	"\x12DiscardDeadRecords\x12%.thalweg.v1.DiscardDeadRecordsRequest\x1a&.thalweg.v1.DiscardDeadRecordsResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
@@ -2123,37 +2881,45 @@ func file_thalweg_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_thalweg_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_thalweg_v1_queue_proto_goTypes = []any{
-	(Outcome)(0),                     // 0: thalweg.v1.Outcome
-	(*WorkRequest)(nil),              // 1: thalweg.v1.WorkRequest
-	(*WorkStart)(nil),                // 2: thalweg.v1.WorkStart
-	(*WorkResponse)(nil),             // 3: thalweg.v1.WorkResponse
-	(*WorkStarted)(nil),              // 4: thalweg.v1.WorkStarted
-	(*Deliveries)(nil),               // 5: thalweg.v1.Deliveries
-	(*WorkSettled)(nil),              // 6: thalweg.v1.WorkSettled
-	(*Delivery)(nil),                 // 7: thalweg.v1.Delivery
-	(*Settlement)(nil),               // 8: thalweg.v1.Settlement
-	(*SettleFailure)(nil),            // 9: thalweg.v1.SettleFailure
-	(*ReceiveRequest)(nil),           // 10: thalweg.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),          // 11: thalweg.v1.ReceiveResponse
-	(*SettleRequest)(nil),            // 12: thalweg.v1.SettleRequest
-	(*SettleResponse)(nil),           // 13: thalweg.v1.SettleResponse
-	(*ConfigureQueueRequest)(nil),    // 14: thalweg.v1.ConfigureQueueRequest
-	(*ConfigureQueueResponse)(nil),   // 15: thalweg.v1.ConfigureQueueResponse
-	(*QueueSetting)(nil),             // 16: thalweg.v1.QueueSetting
-	(*DescribeQueueRequest)(nil),     // 17: thalweg.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),    // 18: thalweg.v1.DescribeQueueResponse
-	(*QueueWorker)(nil),              // 19: thalweg.v1.QueueWorker
-	(*QueuePartition)(nil),           // 20: thalweg.v1.QueuePartition
-	(*ListDeadRecordsRequest)(nil),   // 21: thalweg.v1.ListDeadRecordsRequest
-	(*ListDeadRecordsResponse)(nil),  // 22: thalweg.v1.ListDeadRecordsResponse
-	(*DeadRecords)(nil),              // 23: thalweg.v1.DeadRecords
-	(*RetryDeadRecordsRequest)(nil),  // 24: thalweg.v1.RetryDeadRecordsRequest
-	(*RetryDeadRecordsResponse)(nil), // 25: thalweg.v1.RetryDeadRecordsResponse
-	nil,                              // 26: thalweg.v1.ConfigureQueueRequest.SetEntry
-	(*Error)(nil),                    // 27: thalweg.v1.Error
-	(*Record)(nil),                   // 28: thalweg.v1.Record
+	(Outcome)(0),                       // 0: thalweg.v1.Outcome
+	(*WorkRequest)(nil),                // 1: thalweg.v1.WorkRequest
+	(*WorkStart)(nil),                  // 2: thalweg.v1.WorkStart
+	(*WorkResponse)(nil),               // 3: thalweg.v1.WorkResponse
+	(*WorkStarted)(nil),                // 4: thalweg.v1.WorkStarted
+	(*Deliveries)(nil),                 // 5: thalweg.v1.Deliveries
+	(*WorkSettled)(nil),                // 6: thalweg.v1.WorkSettled
+	(*Delivery)(nil),                   // 7: thalweg.v1.Delivery
+	(*Settlement)(nil),                 // 8: thalweg.v1.Settlement
+	(*SettleFailure)(nil),              // 9: thalweg.v1.SettleFailure
+	(*ReceiveRequest)(nil),             // 10: thalweg.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),            // 11: thalweg.v1.ReceiveResponse
+	(*SettleRequest)(nil),              // 12: thalweg.v1.SettleRequest
+	(*SettleResponse)(nil),             // 13: thalweg.v1.SettleResponse
+	(*ConfigureQueueRequest)(nil),      // 14: thalweg.v1.ConfigureQueueRequest
+	(*ConfigureQueueResponse)(nil),     // 15: thalweg.v1.ConfigureQueueResponse
+	(*QueueSetting)(nil),               // 16: thalweg.v1.QueueSetting
+	(*DescribeQueueRequest)(nil),       // 17: thalweg.v1.DescribeQueueRequest
+	(*DescribeQueueResponse)(nil),      // 18: thalweg.v1.DescribeQueueResponse
+	(*QueueWorker)(nil),                // 19: thalweg.v1.QueueWorker
+	(*QueuePartition)(nil),             // 20: thalweg.v1.QueuePartition
+	(*ListDeadRecordsRequest)(nil),     // 21: thalweg.v1.ListDeadRecordsRequest
+	(*ListDeadRecordsResponse)(nil),    // 22: thalweg.v1.ListDeadRecordsResponse
+	(*DeadRecords)(nil),                // 23: thalweg.v1.DeadRecords
+	(*RetryDeadRecordsRequest)(nil),    // 24: thalweg.v1.RetryDeadRecordsRequest
+	(*RetryDeadRecordsResponse)(nil),   // 25: thalweg.v1.RetryDeadRecordsResponse
+	(*RedriveDeadLettersRequest)(nil),  // 26: thalweg.v1.RedriveDeadLettersRequest
+	(*RedriveDeadLettersResponse)(nil), // 27: thalweg.v1.RedriveDeadLettersResponse
+	(*RedrivePosition)(nil),            // 28: thalweg.v1.RedrivePosition
+	(*RefusedLetter)(nil),              // 29: thalweg.v1.RefusedLetter
+	(*GetDeadRecordRequest)(nil),       // 30: thalweg.v1.GetDeadRecordRequest
+	(*GetDeadRecordResponse)(nil),      // 31: thalweg.v1.GetDeadRecordResponse
+	(*DiscardDeadRecordsRequest)(nil),  // 32: thalweg.v1.DiscardDeadRecordsRequest
+	(*DiscardDeadRecordsResponse)(nil), // 33: thalweg.v1.DiscardDeadRecordsResponse
+	nil,                                // 34: thalweg.v1.ConfigureQueueRequest.SetEntry
+	(*Error)(nil),                      // 35: thalweg.v1.Error
+	(*Record)(nil),                     // 36: thalweg.v1.Record
 }
 var file_thalweg_v1_queue_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.WorkRequest.start:type_name -> thalweg.v1.WorkStart
@@ -2163,39 +2929,51 @@ var file_thalweg_v1_queue_proto_depIdxs = []int32{
 	6,  // 4: thalweg.v1.WorkResponse.settled:type_name -> thalweg.v1.WorkSettled
 	7,  // 5: thalweg.v1.Deliveries.deliveries:type_name -> thalweg.v1.Delivery
 	9,  // 6: thalweg.v1.WorkSettled.failures:type_name -> thalweg.v1.SettleFailure
-	27, // 7: thalweg.v1.WorkSettled.error:type_name -> thalweg.v1.Error
-	28, // 8: thalweg.v1.Delivery.records:type_name -> thalweg.v1.Record
+	35, // 7: thalweg.v1.WorkSettled.error:type_name -> thalweg.v1.Error
+	36, // 8: thalweg.v1.Delivery.records:type_name -> thalweg.v1.Record
 	0,  // 9: thalweg.v1.Settlement.outcome:type_name -> thalweg.v1.Outcome
-	27, // 10: thalweg.v1.SettleFailure.error:type_name -> thalweg.v1.Error
+	35, // 10: thalweg.v1.SettleFailure.error:type_name -> thalweg.v1.Error
 	7,  // 11: thalweg.v1.ReceiveResponse.deliveries:type_name -> thalweg.v1.Delivery
 	8,  // 12: thalweg.v1.SettleRequest.settlements:type_name -> thalweg.v1.Settlement
 	9,  // 13: thalweg.v1.SettleResponse.failures:type_name -> thalweg.v1.SettleFailure
-	26, // 14: thalweg.v1.ConfigureQueueRequest.set:type_name -> thalweg.v1.ConfigureQueueRequest.SetEntry
+	34, // 14: thalweg.v1.ConfigureQueueRequest.set:type_name -> thalweg.v1.ConfigureQueueRequest.SetEntry
 	16, // 15: thalweg.v1.ConfigureQueueResponse.settings:type_name -> thalweg.v1.QueueSetting
 	16, // 16: thalweg.v1.DescribeQueueResponse.settings:type_name -> thalweg.v1.QueueSetting
 	19, // 17: thalweg.v1.DescribeQueueResponse.workers:type_name -> thalweg.v1.QueueWorker
 	20, // 18: thalweg.v1.DescribeQueueResponse.partitions:type_name -> thalweg.v1.QueuePartition
 	23, // 19: thalweg.v1.ListDeadRecordsRequest.after:type_name -> thalweg.v1.DeadRecords
 	23, // 20: thalweg.v1.ListDeadRecordsResponse.ranges:type_name -> thalweg.v1.DeadRecords
-	1,  // 21: thalweg.v1.QueueService.Work:input_type -> thalweg.v1.WorkRequest
-	10, // 22: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	12, // 23: thalweg.v1.QueueService.Settle:input_type -> thalweg.v1.SettleRequest
-	14, // 24: thalweg.v1.QueueService.ConfigureQueue:input_type -> thalweg.v1.ConfigureQueueRequest
-	17, // 25: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	21, // 26: thalweg.v1.QueueService.ListDeadRecords:input_type -> thalweg.v1.ListDeadRecordsRequest
-	24, // 27: thalweg.v1.QueueService.RetryDeadRecords:input_type -> thalweg.v1.RetryDeadRecordsRequest
-	3,  // 28: thalweg.v1.QueueService.Work:output_type -> thalweg.v1.WorkResponse
-	11, // 29: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	13, // 30: thalweg.v1.QueueService.Settle:output_type -> thalweg.v1.SettleResponse
-	15, // 31: thalweg.v1.QueueService.ConfigureQueue:output_type -> thalweg.v1.ConfigureQueueResponse
-	18, // 32: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	22, // 33: thalweg.v1.QueueService.ListDeadRecords:output_type -> thalweg.v1.ListDeadRecordsResponse
-	25, // 34: thalweg.v1.QueueService.RetryDeadRecords:output_type -> thalweg.v1.RetryDeadRecordsResponse
-	28, // [28:35] is the sub-list for method output_type
-	21, // [21:28] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	28, // 21: thalweg.v1.RedriveDeadLettersRequest.resume:type_name -> thalweg.v1.RedrivePosition
+	29, // 22: thalweg.v1.RedriveDeadLettersResponse.refused:type_name -> thalweg.v1.RefusedLetter
+	28, // 23: thalweg.v1.RedriveDeadLettersResponse.resume:type_name -> thalweg.v1.RedrivePosition
+	35, // 24: thalweg.v1.RefusedLetter.error:type_name -> thalweg.v1.Error
+	23, // 25: thalweg.v1.GetDeadRecordResponse.dead:type_name -> thalweg.v1.DeadRecords
+	36, // 26: thalweg.v1.GetDeadRecordResponse.record:type_name -> thalweg.v1.Record
+	1,  // 27: thalweg.v1.QueueService.Work:input_type -> thalweg.v1.WorkRequest
+	10, // 28: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	12, // 29: thalweg.v1.QueueService.Settle:input_type -> thalweg.v1.SettleRequest
+	14, // 30: thalweg.v1.QueueService.ConfigureQueue:input_type -> thalweg.v1.ConfigureQueueRequest
+	17, // 31: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	21, // 32: thalweg.v1.QueueService.ListDeadRecords:input_type -> thalweg.v1.ListDeadRecordsRequest
+	24, // 33: thalweg.v1.QueueService.RetryDeadRecords:input_type -> thalweg.v1.RetryDeadRecordsRequest
+	26, // 34: thalweg.v1.QueueService.RedriveDeadLetters:input_type -> thalweg.v1.RedriveDeadLettersRequest
+	30, // 35: thalweg.v1.QueueService.GetDeadRecord:input_type -> thalweg.v1.GetDeadRecordRequest
+	32, // 36: thalweg.v1.QueueService.DiscardDeadRecords:input_type -> thalweg.v1.DiscardDeadRecordsRequest
+	3,  // 37: thalweg.v1.QueueService.Work:output_type -> thalweg.v1.WorkResponse
+	11, // 38: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	13, // 39: thalweg.v1.QueueService.Settle:output_type -> thalweg.v1.SettleResponse
+	15, // 40: thalweg.v1.QueueService.ConfigureQueue:output_type -> thalweg.v1.ConfigureQueueResponse
+	18, // 41: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	22, // 42: thalweg.v1.QueueService.ListDeadRecords:output_type -> thalweg.v1.ListDeadRecordsResponse
+	25, // 43: thalweg.v1.QueueService.RetryDeadRecords:output_type -> thalweg.v1.RetryDeadRecordsResponse
+	27, // 44: thalweg.v1.QueueService.RedriveDeadLetters:output_type -> thalweg.v1.RedriveDeadLettersResponse
+	31, // 45: thalweg.v1.QueueService.GetDeadRecord:output_type -> thalweg.v1.GetDeadRecordResponse
+	33, // 46: thalweg.v1.QueueService.DiscardDeadRecords:output_type -> thalweg.v1.DiscardDeadRecordsResponse
+	37, // [37:47] is the sub-list for method output_type
+	27, // [27:37] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_queue_proto_init() }
@@ -2210,18 +2988,22 @@ func file_thalweg_v1_queue_proto_init() {
 		(*WorkResponse_Delivered)(nil),
 		(*WorkResponse_Settled)(nil),
 	}
+	file_thalweg_v1_queue_proto_msgTypes[6].OneofWrappers = []any{}
 	file_thalweg_v1_queue_proto_msgTypes[7].OneofWrappers = []any{}
 	file_thalweg_v1_queue_proto_msgTypes[9].OneofWrappers = []any{}
+	file_thalweg_v1_queue_proto_msgTypes[17].OneofWrappers = []any{}
 	file_thalweg_v1_queue_proto_msgTypes[19].OneofWrappers = []any{}
 	file_thalweg_v1_queue_proto_msgTypes[20].OneofWrappers = []any{}
 	file_thalweg_v1_queue_proto_msgTypes[23].OneofWrappers = []any{}
+	file_thalweg_v1_queue_proto_msgTypes[25].OneofWrappers = []any{}
+	file_thalweg_v1_queue_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_queue_proto_rawDesc), len(file_thalweg_v1_queue_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

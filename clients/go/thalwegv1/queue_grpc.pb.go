@@ -19,13 +19,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	QueueService_Work_FullMethodName             = "/thalweg.v1.QueueService/Work"
-	QueueService_Receive_FullMethodName          = "/thalweg.v1.QueueService/Receive"
-	QueueService_Settle_FullMethodName           = "/thalweg.v1.QueueService/Settle"
-	QueueService_ConfigureQueue_FullMethodName   = "/thalweg.v1.QueueService/ConfigureQueue"
-	QueueService_DescribeQueue_FullMethodName    = "/thalweg.v1.QueueService/DescribeQueue"
-	QueueService_ListDeadRecords_FullMethodName  = "/thalweg.v1.QueueService/ListDeadRecords"
-	QueueService_RetryDeadRecords_FullMethodName = "/thalweg.v1.QueueService/RetryDeadRecords"
+	QueueService_Work_FullMethodName               = "/thalweg.v1.QueueService/Work"
+	QueueService_Receive_FullMethodName            = "/thalweg.v1.QueueService/Receive"
+	QueueService_Settle_FullMethodName             = "/thalweg.v1.QueueService/Settle"
+	QueueService_ConfigureQueue_FullMethodName     = "/thalweg.v1.QueueService/ConfigureQueue"
+	QueueService_DescribeQueue_FullMethodName      = "/thalweg.v1.QueueService/DescribeQueue"
+	QueueService_ListDeadRecords_FullMethodName    = "/thalweg.v1.QueueService/ListDeadRecords"
+	QueueService_RetryDeadRecords_FullMethodName   = "/thalweg.v1.QueueService/RetryDeadRecords"
+	QueueService_RedriveDeadLetters_FullMethodName = "/thalweg.v1.QueueService/RedriveDeadLetters"
+	QueueService_GetDeadRecord_FullMethodName      = "/thalweg.v1.QueueService/GetDeadRecord"
+	QueueService_DiscardDeadRecords_FullMethodName = "/thalweg.v1.QueueService/DiscardDeadRecords"
 )
 
 // QueueServiceClient is the client API for QueueService service.
@@ -51,7 +54,7 @@ type QueueServiceClient interface {
 	// waiting records cannot be read from a disk or the object store).
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
 	// Accepts, releases, rejects or renews locked records. Answers when that is durable.
-	// Errors of single settlements: LOCK_LOST.
+	// Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
 	Settle(ctx context.Context, in *SettleRequest, opts ...grpc.CallOption) (*SettleResponse, error)
 	// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
 	// the right to write to a dead-letter topic that it names.
@@ -67,6 +70,17 @@ type QueueServiceClient interface {
 	// Delivers such dead records again, with a new count. Other groups do not see them again.
 	// Errors: UNKNOWN_GROUP.
 	RetryDeadRecords(ctx context.Context, in *RetryDeadRecordsRequest, opts ...grpc.CallOption) (*RetryDeadRecordsResponse, error)
+	// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+	// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
+	// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
+	// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
+	RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error)
+	// Returns one of the dead records that ListDeadRecords lists, with its key, value and headers.
+	// Errors: UNKNOWN_GROUP, OFFSET_OUT_OF_RANGE (no dead record is listed at this offset).
+	GetDeadRecord(ctx context.Context, in *GetDeadRecordRequest, opts ...grpc.CallOption) (*GetDeadRecordResponse, error)
+	// Gives up dead records, so that no retry or redrive delivers them. The records and their letters stay in their topics.
+	// Errors: UNKNOWN_GROUP.
+	DiscardDeadRecords(ctx context.Context, in *DiscardDeadRecordsRequest, opts ...grpc.CallOption) (*DiscardDeadRecordsResponse, error)
 }
 
 type queueServiceClient struct {
@@ -150,6 +164,36 @@ func (c *queueServiceClient) RetryDeadRecords(ctx context.Context, in *RetryDead
 	return out, nil
 }
 
+func (c *queueServiceClient) RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RedriveDeadLettersResponse)
+	err := c.cc.Invoke(ctx, QueueService_RedriveDeadLetters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) GetDeadRecord(ctx context.Context, in *GetDeadRecordRequest, opts ...grpc.CallOption) (*GetDeadRecordResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetDeadRecordResponse)
+	err := c.cc.Invoke(ctx, QueueService_GetDeadRecord_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) DiscardDeadRecords(ctx context.Context, in *DiscardDeadRecordsRequest, opts ...grpc.CallOption) (*DiscardDeadRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiscardDeadRecordsResponse)
+	err := c.cc.Invoke(ctx, QueueService_DiscardDeadRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueueServiceServer is the server API for QueueService service.
 // All implementations must embed UnimplementedQueueServiceServer
 // for forward compatibility.
@@ -173,7 +217,7 @@ type QueueServiceServer interface {
 	// waiting records cannot be read from a disk or the object store).
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
 	// Accepts, releases, rejects or renews locked records. Answers when that is durable.
-	// Errors of single settlements: LOCK_LOST.
+	// Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
 	Settle(context.Context, *SettleRequest) (*SettleResponse, error)
 	// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
 	// the right to write to a dead-letter topic that it names.
@@ -189,6 +233,17 @@ type QueueServiceServer interface {
 	// Delivers such dead records again, with a new count. Other groups do not see them again.
 	// Errors: UNKNOWN_GROUP.
 	RetryDeadRecords(context.Context, *RetryDeadRecordsRequest) (*RetryDeadRecordsResponse, error)
+	// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+	// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
+	// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
+	// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
+	RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error)
+	// Returns one of the dead records that ListDeadRecords lists, with its key, value and headers.
+	// Errors: UNKNOWN_GROUP, OFFSET_OUT_OF_RANGE (no dead record is listed at this offset).
+	GetDeadRecord(context.Context, *GetDeadRecordRequest) (*GetDeadRecordResponse, error)
+	// Gives up dead records, so that no retry or redrive delivers them. The records and their letters stay in their topics.
+	// Errors: UNKNOWN_GROUP.
+	DiscardDeadRecords(context.Context, *DiscardDeadRecordsRequest) (*DiscardDeadRecordsResponse, error)
 	mustEmbedUnimplementedQueueServiceServer()
 }
 
@@ -219,6 +274,15 @@ func (UnimplementedQueueServiceServer) ListDeadRecords(context.Context, *ListDea
 }
 func (UnimplementedQueueServiceServer) RetryDeadRecords(context.Context, *RetryDeadRecordsRequest) (*RetryDeadRecordsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetryDeadRecords not implemented")
+}
+func (UnimplementedQueueServiceServer) RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RedriveDeadLetters not implemented")
+}
+func (UnimplementedQueueServiceServer) GetDeadRecord(context.Context, *GetDeadRecordRequest) (*GetDeadRecordResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetDeadRecord not implemented")
+}
+func (UnimplementedQueueServiceServer) DiscardDeadRecords(context.Context, *DiscardDeadRecordsRequest) (*DiscardDeadRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DiscardDeadRecords not implemented")
 }
 func (UnimplementedQueueServiceServer) mustEmbedUnimplementedQueueServiceServer() {}
 func (UnimplementedQueueServiceServer) testEmbeddedByValue()                      {}
@@ -356,6 +420,60 @@ func _QueueService_RetryDeadRecords_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QueueService_RedriveDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RedriveDeadLettersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).RedriveDeadLetters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_RedriveDeadLetters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).RedriveDeadLetters(ctx, req.(*RedriveDeadLettersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_GetDeadRecord_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetDeadRecordRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).GetDeadRecord(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_GetDeadRecord_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).GetDeadRecord(ctx, req.(*GetDeadRecordRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_DiscardDeadRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiscardDeadRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).DiscardDeadRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_DiscardDeadRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).DiscardDeadRecords(ctx, req.(*DiscardDeadRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // QueueService_ServiceDesc is the grpc.ServiceDesc for QueueService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -386,6 +504,18 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RetryDeadRecords",
 			Handler:    _QueueService_RetryDeadRecords_Handler,
+		},
+		{
+			MethodName: "RedriveDeadLetters",
+			Handler:    _QueueService_RedriveDeadLetters_Handler,
+		},
+		{
+			MethodName: "GetDeadRecord",
+			Handler:    _QueueService_GetDeadRecord_Handler,
+		},
+		{
+			MethodName: "DiscardDeadRecords",
+			Handler:    _QueueService_DiscardDeadRecords_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -92,9 +92,12 @@ async def transform(client):
 
 async def handle_job(queued):
     emit_record("began", queued)
+    if queued.text() == "hang":
+        await asyncio.Event().wait()
     while events.is_held(queued):
         await asyncio.sleep(0.02)
-    await asyncio.sleep(events.seconds_of_job(queued))
+    if seconds := events.seconds_of_job(queued):
+        await asyncio.sleep(seconds)
     emit_record("finished", queued)
 
 
@@ -136,7 +139,8 @@ async def write_all(target, writes, *topics):
 
 
 async def commands(client):
-    producer, transactional = client.producer(topic), client.transactional_producer(job["group"])
+    producer = client.producer(topic, **options("linger"))
+    transactional = client.transactional_producer(job["group"])
     while line := await asyncio.to_thread(sys.stdin.readline):
         command = json.loads(line)
         if "transaction" in command:
@@ -148,12 +152,11 @@ async def commands(client):
             emit("answer", results=results)
         elif command["command"] == "write":
             emit("answer", results=await write_all(producer, command["writes"]))
-        elif command["command"] == "cancel":
-            emit("answer", **(await client.cancel_delayed(topic, command["ids"]))._asdict())
-        elif command["command"] == "list":
-            emit("answer", records=[events.describe_delayed(one) for one in await client.list_delayed(topic)])
         else:
-            emit("answer", records=await client.count_delayed(topic))
+            for write in command.get("writes", ()):
+                await events.send_write(producer, write)
+            result, describe = events.administer(client, command)
+            emit("answer", **describe(await result))
 
 
 async def read(client):

@@ -6,7 +6,7 @@ import os
 import sys
 import threading
 import time
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 
 if "OTEL_SDK_FOLDER" in os.environ:
     sys.path.insert(0, os.environ["OTEL_SDK_FOLDER"])
@@ -80,17 +80,59 @@ def send_write(target, write, *topics):
         given = (parse_message(json.dumps(one)) for one in write["records"])
         records = [thalweg.Message(one["value"], one["key"]) for one in given]
         return target.send_all(*topics, records, expected_offset=write["expected_offset"])
-    fields = parse_message(json.dumps(write))
+    return target.send(*topics, **convert_times(parse_message(json.dumps(write))))
+
+
+def convert_times(fields):
     if "delay_ms" in fields:
-        fields["delay"] = fields.pop("delay_ms") / 1000
+        fields["delay"] = duration(fields.pop("delay_ms"))
     if "deliver_at_ms" in fields:
         fields["deliver_at"] = datetime.fromtimestamp(fields.pop("deliver_at_ms") / 1000, timezone.utc)
-    return target.send(*topics, **fields)
+    return fields
+
+
+def administer(client, command):
+    """Starts a command. Returns the call's result, which asyncio must await, and the function that describes it."""
+    group = job["group"]
+    place = group, topic, 0, command.get("offset")
+    match command["command"]:
+        case "cancel":
+            return client.cancel_delayed(topic, command["ids"]), thalweg.Cancellation._asdict
+        case "reschedule":
+            result = client.reschedule_delayed(topic, command["id"], **convert_times(command["to"]))
+            return result, thalweg.Rescheduling._asdict
+        case "list":
+            return client.list_delayed(topic), lambda found: {"records": [describe_delayed(one) for one in found]}
+        case "count":
+            return client.count_delayed(topic), describe_count
+        case "configure":
+            durations = {name: timedelta(milliseconds=ms) for name, ms in command["durations_ms"].items()}
+            return client.configure_queue(group, command["settings"] | durations), lambda _: {}
+        case "pause":
+            return client.pause_queue(group), lambda _: {}
+        case "resume":
+            return client.resume_queue(group), lambda _: {}
+        case "describe":
+            return client.describe_queue(group), lambda queue: vars(queue) | vars(queue.partitions.pop())
+        case "dead":
+            return client.list_dead_records(group), lambda found: {"offsets": [one.offset for one in found]}
+        case "inspect":
+            return client.get_dead_record(*place), lambda dead: {"reason": dead.reason, "text": dead.record.text()}
+        case "retry":
+            return client.retry_dead_record(*place), describe_count
+        case "discard":
+            return client.discard_dead_record(*place), describe_count
+        case "redrive":
+            return client.redrive_dead_letters(group), lambda result: vars(result) | {"refused": len(result.refused)}
+
+
+def describe_count(count):
+    return {"records": int(count)}
 
 
 def describe_result(result):
     if isinstance(result, thalweg.Position):
-        return {**result._asdict(), "delay_id": result.delay_id}
+        return {**result._asdict(), "delay_id": result.delay_id, "repeat": result.repeat}
     end_offset = result.end_offset if isinstance(result, thalweg.OffsetConflict) else None
     return {"code": result.code, "retriable": result.retriable, "message": str(result), "end_offset": end_offset}
 
@@ -122,12 +164,18 @@ def seconds_of_job(queued):
         raise thalweg.Reject("on purpose")
     if words[:1] == ["retry"] and queued.delivery_count == 1:
         raise thalweg.Retry(int(words[1]) / 1000)
+    if is_held(queued, "snooze"):
+        raise thalweg.Snooze(timedelta(milliseconds=50))
+    if words[:1] == ["exit"]:
+        sys.exit(1)
+    while is_held(queued, "block"):
+        time.sleep(0.02)
     return seconds_of_work(queued, None)
 
 
-def is_held(queued):
+def is_held(queued, word="hold"):
     words = queued.text().split()
-    return words[:1] == ["hold"] and not os.path.exists(words[1])
+    return words[:1] == [word] and not os.path.exists(words[1])
 
 
 def emit_queue(queue, retried):
@@ -137,7 +185,12 @@ def emit_queue(queue, retried):
 
 def options(*names):
     found = {name: job[name] for name in names if name in job}
-    return found | {name: job[f"{name}_ms"] / 1000 for name in names if f"{name}_ms" in job}
+    return found | {name: duration(job[f"{name}_ms"]) for name in names if f"{name}_ms" in job}
+
+
+def duration(ms):
+    """Together the two drivers cover both forms of a duration."""
+    return timedelta(milliseconds=ms) if "thalweg.aio" in sys.modules else ms / 1000
 
 
 def insert(records):
@@ -170,7 +223,7 @@ def watch_health(consumer):
 
 
 def batch_options():
-    return {"max_records": job["batch_records"], "max_wait": job["batch_wait_ms"] / 1000}
+    return {"max_records": job["batch_records"], "max_wait": duration(job["batch_wait_ms"])}
 
 
 def report_failure(delivery):

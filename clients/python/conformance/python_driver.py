@@ -93,6 +93,9 @@ def transform(client):
 
 def handle_job(queued):
     emit_record("began", queued)
+    while queued.text() == "hang":
+        queued.raise_if_cancelled()
+        time.sleep(0.02)
     while events.is_held(queued):
         time.sleep(0.02)
     time.sleep(events.seconds_of_job(queued))
@@ -137,7 +140,8 @@ def write_all(target, writes, *topics):
 
 
 def commands(client):
-    producer, transactional = client.producer(topic), client.transactional_producer(job["group"])
+    producer = client.producer(topic, **options("linger"))
+    transactional = client.transactional_producer(job["group"])
     for command in map(json.loads, sys.stdin):
         if "transaction" in command:
             with suppress(InterruptedError), transactional.transaction() as transaction:
@@ -147,12 +151,11 @@ def commands(client):
             emit("answer", results=results)
         elif command["command"] == "write":
             emit("answer", results=write_all(producer, command["writes"]))
-        elif command["command"] == "cancel":
-            emit("answer", **client.cancel_delayed(topic, command["ids"])._asdict())
-        elif command["command"] == "list":
-            emit("answer", records=[events.describe_delayed(one) for one in client.list_delayed(topic)])
         else:
-            emit("answer", records=client.count_delayed(topic))
+            for write in command.get("writes", ()):
+                events.send_write(producer, write)
+            result, describe = events.administer(client, command)
+            emit("answer", **describe(result))
 
 
 def read(client):

@@ -10,6 +10,7 @@ import time
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 
 import thalweg
 import thalweg.aio
@@ -139,18 +140,24 @@ else:
         await asyncio.to_thread(subprocess.run, [sys.executable, "-c", code], check=True)
         self.assertEqual(self.read_to_marker(self.topic), ["child"])
 
-    def assert_given_back(self):
+    def assert_next_delivery(self, count):
         worker, counts = self.client.worker(self.topic, self.topic), []
         worker.run(lambda job: (counts.append(job.delivery_count), worker.stop()))
-        self.assertEqual(counts, [1])
+        self.assertEqual(counts, [count])
 
-    async def test_a_worker_gives_back_a_job_that_cannot_have_run(self):
+    async def test_a_worker_takes_no_job_for_a_handler_that_cannot_run(self):
+        self.write()
+        with self.assertRaisesRegex(TypeError, "thalweg.aio"):
+            self.client.worker(self.topic, self.topic).run(asyncio.sleep)
+        self.assert_next_delivery(1)
+
+    async def test_a_job_whose_handler_returns_a_coroutine_has_failed(self):
         self.write()
         with self.assertRaisesRegex(TypeError, "thalweg.aio"):
             self.client.worker(self.topic, self.topic).run(lambda _: asyncio.sleep(0))
-        self.assert_given_back()
+        self.assert_next_delivery(2)
 
-    async def test_a_cancelled_worker_gives_back_its_jobs(self):
+    async def test_the_running_job_of_a_cancelled_worker_has_failed(self):
         self.write()
         began = asyncio.Event()
         async with self.aio.worker(self.topic, self.topic) as worker:
@@ -158,7 +165,49 @@ else:
             await began.wait()
             running.cancel()
             await asyncio.wait([running])
-        self.assert_given_back()
+        self.assert_next_delivery(2)
+
+    async def test_a_worker_goes_on_after_a_cancelled_handler_and_an_unprintable_error(self):
+        class Unprintable(Exception):
+            __str__ = None
+
+        async def handler(job):
+            if job.delivery_count == 1:
+                asyncio.current_task().cancel()
+                await asyncio.sleep(3600)
+            if job.delivery_count == 2:
+                raise Unprintable
+            worker.stop()
+
+        self.write()
+        self.client.configure_queue(self.topic, {"share.retry.backoff.ms": timedelta()})
+        worker = self.aio.worker(self.topic, self.topic)
+        await asyncio.wait_for(worker.run(handler), 60)
+        self.assertEqual(self.client.describe_queue(self.topic).partitions[0].accepted_total, 1)
+
+    async def test_a_returned_exception_counts_as_raised(self):
+        self.write()
+        worker = self.client.worker(self.topic, self.topic)
+        worker.run(lambda _: worker.stop() or thalweg.Retry(0))
+        worker = self.aio.worker(self.topic, self.topic)
+        await worker.run(lambda _: worker.stop() or thalweg.Retry(0))
+        self.assert_next_delivery(3)
+
+    async def test_a_cancellation_follows_a_send_that_waits_for_its_topic(self):
+        sending = self.aio.producer(self.topic, linger=100).send("x", delay=3600, delay_id="id")
+        _, cancellation = await asyncio.gather(sending, self.aio.cancel_delayed(self.topic, "id"))
+        self.assertEqual(cancellation.cancelled, 1)
+
+    async def test_waits_and_settings_take_a_timedelta(self):
+        minute = timedelta(minutes=1)
+        producer = self.aio.producer(self.topic)
+        await (await producer.send("x")).result(minute)
+        await producer.flush(minute)
+        with self.client.transactional_producer(self.topic, transaction_timeout=minute).transaction() as transaction:
+            transaction.send(self.topic, "x").result(minute)
+        self.client.configure_topic(self.topic, {"retention.ms": minute})
+        self.assertEqual(self.client.topic_configs(self.topic)["retention.ms"], "60000")
+        self.client.close(minute)
 
     async def test_ctrl_c_lets_a_worker_finish_its_job(self):
         self.write()

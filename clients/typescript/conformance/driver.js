@@ -5,7 +5,7 @@ import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 import { context, SpanKind, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { Client, PermanentError, Reject, Retry } from "thalweg";
+import { Client, PermanentError, Reject, Retry, Snooze } from "thalweg";
 import { makeRecord, startDev } from "thalweg/testing";
 import { AdminService } from "thalweg/v1/admin";
 
@@ -54,6 +54,10 @@ async function handleJob(queued) {
   if (word === "reject") throw new Reject("on purpose");
   if (word === "retry" && queued.deliveryCount === 1) throw new Retry(Number(argument));
   if (word === "sleep") await setTimeout(Number(argument));
+  if (word === "snooze" && !existsSync(argument)) throw new Snooze({ milliseconds: 50 });
+  if (word === "exit") process.exit(1);
+  if (word === "hang") await setTimeout(3_600_000, undefined, { signal: queued.signal });
+  while (word === "block" && !existsSync(argument)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
   while (word === "hold" && !existsSync(argument)) await setTimeout(20);
   emitRecord("finished", queued);
 }
@@ -117,21 +121,54 @@ function writeAll(target, writes, ...topics) {
     delayMs: given.delay_ms,
     deliverAt: given.deliver_at_ms && new Date(given.deliver_at_ms),
     delayId: given.delay_id,
+    messageId: given.message_id,
     expectedOffset: given.expected_offset,
   });
   const send = (write) =>
     write.records
       ? target.sendAll(...topics, write.records.map(message), { expectedOffset: write.expected_offset })
       : target.send(...topics, message(write));
-  const written = ({ partition, offset, delayId }) => ({ partition, offset, delay_id: delayId });
+  const written = ({ delayId, ...position }) => ({ ...position, delay_id: delayId });
   const failed = (error) => ({ ...describe(error), end_offset: error.endOffset });
   return Promise.all(writes.map((write) => send(write).then(written, failed)));
 }
 
+const placeOf = ({ offset }) => ({ topic, partition: 0, offset });
+
+const queueCommands = {
+  configure({ settings, durations_ms }) {
+    for (const [name, ms] of Object.entries(durations_ms)) settings[name] = { seconds: ms / 1000 };
+    return client.configureQueue(group, settings);
+  },
+  pause: () => client.pauseQueue(group),
+  resume: () => client.resumeQueue(group),
+  async describe() {
+    const { settings, isPaused, backlog, partitions } = await client.describeQueue(group);
+    const totals = ["accepted", "retried", "dead", "expired"].map((one) => [
+      `${one}_total`,
+      partitions[0][`${one}Total`],
+    ]);
+    return { settings, is_paused: isPaused, backlog, ...Object.fromEntries(totals) };
+  },
+  dead: async () => ({ offsets: (await client.listDeadRecords(group)).map((one) => one.offset) }),
+  async inspect(command) {
+    const { reason, record } = await client.getDeadRecord(group, placeOf(command));
+    return { reason, text: record.text() };
+  },
+  retry: async (command) => ({ records: Number(await client.retryDeadRecord(group, placeOf(command))) }),
+  discard: async (command) => ({ records: Number(await client.discardDeadRecord(group, placeOf(command))) }),
+  async redrive() {
+    const { records, refused } = await client.redriveDeadLetters(group);
+    return { records, refused: refused.length };
+  },
+};
+
 const jobs = {
   async commands() {
-    const [producer, transactional] = [client.producer(topic), client.transactionalProducer(group)];
+    const producer = client.producer(topic, { lingerMs: job.linger_ms });
+    const transactional = client.transactionalProducer(group);
     const commands = {
+      ...queueCommands,
       async write({ writes, transaction: outcome }) {
         if (!outcome) return { results: await writeAll(producer, writes) };
         let results;
@@ -146,6 +183,13 @@ const jobs = {
         const { cancelled, tooLate } = await client.cancelDelayed(topic, ids);
         return { cancelled, too_late: tooLate };
       },
+      async reschedule({ id, to }) {
+        const due = to.deliver_at_ms
+          ? { deliverAt: new Date(to.deliver_at_ms) }
+          : { delayMs: { seconds: to.delay_ms / 1000 } };
+        const { rescheduled, tooLate } = await client.rescheduleDelayed(topic, id, due);
+        return { rescheduled, too_late: tooLate };
+      },
       async list() {
         const listed = (one) => ({
           id: one.delayId,
@@ -159,6 +203,7 @@ const jobs = {
     };
     for await (const line of createInterface({ input: process.stdin })) {
       const given = JSON.parse(line);
+      if (given.command !== "write") writeAll(producer, given.writes ?? []);
       emit("answer", await commands[given.command](given));
     }
   },

@@ -7,9 +7,9 @@ import { AdminService, type DescribeTopicResult, type Topic as WireTopic } from 
 import { ClusterService } from "./gen/thalweg/v1/cluster_pb.js";
 import { OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { GroupService } from "./gen/thalweg/v1/group_pb.js";
-import { QueueService } from "./gen/thalweg/v1/queue_pb.js";
 import { parse, toNumber } from "./options.js";
 import type { TopicPartition } from "./record.js";
+import { changes, type Setting } from "./settings.js";
 import { now, sleep } from "./waiting.js";
 
 /** The time between two lookups of a topic's number of partitions. */
@@ -22,7 +22,7 @@ export interface TopicOptions {
   partitions?: number;
   replicationFactor?: number;
   /** Settings such as "retention.ms". */
-  configs?: Record<string, string>;
+  configs?: Record<string, Setting>;
   /** Accepts a topic that exists already, and leaves it as it is. */
   existOk?: boolean;
 }
@@ -51,28 +51,6 @@ export interface PartitionLag extends TopicPartition {
   committed: number | null;
   end: number | null;
   lag: number | null;
-}
-
-/** The records of a queue in one partition, counted by their state. */
-export interface QueuePartition extends TopicPartition {
-  waiting: number;
-  locked: number;
-  retrying: number;
-  dead: number;
-  /** The age of the first record that is neither accepted nor dead. */
-  oldestAgeMs: number | null;
-  /** The reason why records are not delivered, or not copied to the dead-letter topic. */
-  problem: string | null;
-}
-
-/** The description of a queue. */
-export interface Queue {
-  group: string;
-  /** The number of connected workers. */
-  workers: number;
-  partitions: QueuePartition[];
-  /** All settings, also those that have their defaults. */
-  settings: Record<string, string>;
 }
 
 /** A place in each partition: one of its ends, an offset or a time. */
@@ -105,7 +83,11 @@ export function call<Input extends DescMessage, Output extends DescMessage>(
 
 /** Creates a topic. The request id lets the broker recognise a retry. */
 export async function createTopic(connection: Connection, name: string, options: TopicOptions): Promise<void> {
-  const { existOk, ...settings } = parse(options, {
+  const {
+    existOk,
+    configs = {},
+    ...sizes
+  } = parse(options, {
     partitions: "number",
     replicationFactor: "number",
     configs: "any",
@@ -113,7 +95,7 @@ export async function createTopic(connection: Connection, name: string, options:
   });
   try {
     await call(connection, AdminService.method.createTopics, {
-      topics: [{ name, requestId: randomUUID(), ...settings }],
+      topics: [{ name, requestId: randomUUID(), configs: changes(connection.log, configs).set, ...sizes }],
     });
   } catch (error) {
     if (!(existOk && hasCode(error, "TOPIC_ALREADY_EXISTS"))) throw error;
@@ -175,24 +157,20 @@ export async function topicConfigs(connection: Connection, topic: string): Promi
 export async function configureTopic(
   connection: Connection,
   topic: string,
-  configs: Record<string, string | null>,
+  configs: Record<string, Setting | null>,
 ): Promise<void> {
-  await call(connection, AdminService.method.alterConfigs, { topic, ...changes(configs) });
+  await call(connection, AdminService.method.alterConfigs, { topic, ...changes(connection.log, configs) });
 }
 
-function changes(settings: Record<string, string | null>): { set: Record<string, string>; unset: string[] } {
-  const entries = Object.entries(settings);
-  return {
-    set: Object.fromEntries(entries.flatMap(([key, value]) => (value === null ? [] : [[key, String(value)]]))),
-    unset: entries.flatMap(([key, value]) => (value === null ? [key] : [])),
-  };
+/** Converts a number that may not be known. */
+export function known(value: bigint | undefined): number | null {
+  return value === undefined ? null : Number(value);
 }
 
 /** Describes the partitions of a group. */
 export async function groupLag(connection: Connection, group: string): Promise<PartitionLag[]> {
   const [result] = (await call(connection, GroupService.method.describeGroups, { groupIds: [group] })).groups;
   if (result?.error) throw fromField(result.error);
-  const known = (value: bigint | undefined): number | null => (value === undefined ? null : Number(value));
   return (result?.group?.partitions ?? []).map(({ topic, partition, committedOffset, logEndOffset, lag }) => ({
     topic,
     partition,
@@ -222,37 +200,6 @@ export async function resetGroup(
     to: typeof target === "number" ? { case: "offset", value: BigInt(target) } : { case: "position", value: position },
   });
   for (const { error } of results) if (error) throw fromField(error);
-}
-
-/** Changes settings of a queue. */
-export async function configureQueue(
-  connection: Connection,
-  groupId: string,
-  settings: Record<string, string | null>,
-): Promise<void> {
-  await call(connection, QueueService.method.configureQueue, { groupId, ...changes(settings) });
-}
-
-/** Describes a queue. */
-export async function describeQueue(connection: Connection, group: string): Promise<Queue> {
-  const queue = await call(connection, QueueService.method.describeQueue, { groupId: group });
-  const partitions = queue.partitions.map((one) => ({
-    topic: one.topic,
-    partition: one.partition,
-    waiting: Number(one.waiting),
-    locked: Number(one.locked),
-    retrying: Number(one.retrying),
-    dead: Number(one.dead),
-    oldestAgeMs: one.oldestAgeMs === undefined ? null : Number(one.oldestAgeMs),
-    problem: one.problem || null,
-  }));
-  const settings = Object.fromEntries(queue.settings.map(({ name, value }) => [name, value]));
-  return { group, workers: queue.workers.length, partitions, settings };
-}
-
-/** Sends the dead records of a queue back. */
-export async function retryDeadRecords(connection: Connection, groupId: string, topic?: string): Promise<number> {
-  return Number((await call(connection, QueueService.method.retryDeadRecords, { groupId, topic })).records);
 }
 
 /** Returns what the broker knows about a topic. It needs no right to administer, and no controller. */

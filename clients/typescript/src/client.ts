@@ -2,13 +2,16 @@ import type { DescMessage, DescService, MessageInitShape, MessageShape } from "@
 import * as admin from "./admin.js";
 import { type ClientOptions, Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
+import * as dead from "./dead-records.js";
 import * as delays from "./delays.js";
 import { parse } from "./options.js";
 import { Producer } from "./producer.js";
+import * as queues from "./queues.js";
 import { Reader, type ReadOptions } from "./reader.js";
 import type { ConsumerRecord } from "./record.js";
 import { type Schema, Schemas } from "./schemas.js";
 import { type ProducerOptions, Sender } from "./sender.js";
+import type { Setting } from "./settings.js";
 import { type Stub, stub } from "./stubs.js";
 import { type ConsumerOptions, Subscription } from "./subscription.js";
 import { TransactionalProducer, type TransactionOptions } from "./transaction.js";
@@ -127,7 +130,7 @@ export class Client {
   }
 
   /** Changes these settings of a topic. `null` brings a default back. */
-  configureTopic(name: string, configs: Record<string, string | null>): Promise<void> {
+  configureTopic(name: string, configs: Record<string, Setting | null>): Promise<void> {
     return admin.configureTopic(this.#connection, name, configs);
   }
 
@@ -147,23 +150,63 @@ export class Client {
   }
 
   /** Changes these settings of a queue, and creates the queue if necessary. `null` brings a default back. */
-  configureQueue(group: string, settings: Record<string, string | null>): Promise<void> {
-    return admin.configureQueue(this.#connection, group, settings);
+  configureQueue(group: string, settings: Record<string, Setting | null>): Promise<void> {
+    return queues.configureQueue(this.#connection, group, settings);
   }
 
   /** Returns the settings of a queue, and counts its workers and records. */
-  describeQueue(group: string): Promise<admin.Queue> {
-    return admin.describeQueue(this.#connection, group);
+  describeQueue(group: string): Promise<queues.Queue> {
+    return queues.describeQueue(this.#connection, group);
+  }
+
+  /** Stops the deliveries of a queue. Its workers stay connected, and running jobs go on. */
+  pauseQueue(group: string): Promise<void> {
+    return queues.setPaused(this.#connection, group, true);
+  }
+
+  /** Lets a paused queue deliver again. */
+  resumeQueue(group: string): Promise<void> {
+    return queues.setPaused(this.#connection, group, false);
+  }
+
+  /** Returns the positions and reasons of a queue's dead records. */
+  listDeadRecords(group: string, options: dead.ListDeadOptions = {}): Promise<dead.DeadRecord[]> {
+    return dead.list(this.#connection, group, options);
+  }
+
+  /** Returns a dead record with its content. Fails with OFFSET_OUT_OF_RANGE if the queue does not list it as dead. */
+  async getDeadRecord(group: string, place: dead.RecordPlace): Promise<dead.DeadRecord> {
+    return dead.get(this.#connection, dead.select(group, place));
+  }
+
+  /** Redelivers one dead record, with a new count. Returns whether the queue listed it as dead. */
+  async retryDeadRecord(group: string, place: dead.RecordPlace): Promise<boolean> {
+    return (await dead.retry(this.#connection, dead.select(group, place))) > 0;
+  }
+
+  /** Gives up one dead record, so that no retry or redrive delivers it. Returns whether it was dead. */
+  async discardDeadRecord(group: string, place: dead.RecordPlace): Promise<boolean> {
+    return dead.discard(this.#connection, dead.select(group, place));
+  }
+
+  /** Writes the letters of jobs that are still dead to their topics again, where all groups read them. */
+  redriveDeadLetters(group: string, options: dead.RedriveOptions = {}): Promise<dead.Redrive> {
+    return dead.redrive(this.#connection, group, options);
   }
 
   /** Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics. */
   retryDeadRecords(group: string, topic?: string): Promise<number> {
-    return admin.retryDeadRecords(this.#connection, group, topic);
+    return dead.retry(this.#connection, { groupId: group, topic });
   }
 
-  /** Cancels the delayed records that have this id, or one of these ids. */
+  /** Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends. */
   async cancelDelayed(topic: string, ids: string | Iterable<string>): Promise<delays.Cancellation> {
     return delays.cancel(this.#connection, topic, typeof ids === "string" ? [ids] : [...ids]);
+  }
+
+  /** Atomically moves the delayed records with this id to a new time, after this client's earlier sends. */
+  rescheduleDelayed(topic: string, id: string, to: delays.Due): Promise<delays.Rescheduling> {
+    return delays.reschedule(this.#connection, topic, id, to);
   }
 
   /** Returns records that wait, the next one first. Omits those of open transactions. */

@@ -13,6 +13,7 @@ import {
 } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
 import { type Link, openLink, type Pems } from "./channel.js";
+import type { Duration } from "./duration.js";
 import { asThalwegError, copyOf, fromAck, fromStatus, ThalwegError } from "./error.js";
 import { FailureLog } from "./failure-log.js";
 import type { SubscribeRequestSchema } from "./gen/thalweg/v1/group_pb.js";
@@ -51,7 +52,7 @@ export interface ClientOptions {
   /** A file with a token, which is read for each request. Default: THALWEG_TOKEN_FILE. */
   tokenFile?: string;
   /** The time limit, with retries, for calls about topics, for reads, and for a consumer's last commit. Default 30,000. */
-  timeoutMs?: number;
+  timeoutMs?: Duration;
   /** Default: warnings go to `console.warn`. */
   logger?: Logger;
 }
@@ -79,7 +80,7 @@ export class Connection {
   readonly log: Logger;
   readonly failures: FailureLog;
   /** What the client must close. A producer is here only while it has records, a failure or an open transaction. */
-  readonly busy = new Set<{ close(options: WaitOptions): Promise<void> }>();
+  readonly busy = new Set<{ close(options: WaitOptions): Promise<void>; waitForTopic(topic: string): Promise<void> }>();
   /** The newest failure of any call. */
   lastFailure: ThalwegError | undefined;
   readonly #addresses: string[];
@@ -94,7 +95,7 @@ export class Connection {
       throw new TypeError("the first argument has the addresses, or is undefined; the options come second");
     }
     const files = { tlsCaFile: "any", tlsCertFile: "any", tlsKeyFile: "any", tokenFile: "any" } as const;
-    const options = parse(given, { tls: "boolean", ...files, token: "any", timeoutMs: "number", logger: "any" });
+    const options = parse(given, { tls: "boolean", ...files, token: "any", timeoutMs: "duration", logger: "any" });
     this.#addresses = (typeof addresses === "string" ? addresses.split(",") : addresses).map((one) => one.trim());
     if (this.#addresses.length === 0 || !this.#addresses.every((one) => /^[^/\s]+:\d+$/.test(one))) {
       throw new TypeError(`each address must be HOST:PORT: "${addresses}"`);
@@ -158,17 +159,20 @@ export class Connection {
   }
 
   /**
-   * Writes with a delay or a condition, and retries like `call`. An old broker would ignore them, so each attempt opens
-   * a stream and asks its broker. An earlier call cannot do that, because a proxy may send each call to another broker.
+   * Writes with a delay, a condition or message ids, and retries like `call`. An old broker would ignore them, so each
+   * attempt opens a stream and asks its broker. An earlier call cannot do that, because a proxy may send each call to
+   * another broker.
    */
   async checkedProduce(
     produce: MessageInitShape<typeof ProduceRequestSchema>,
+    hasIds: boolean,
     deadline: number,
     control: Control,
   ): Promise<ProduceResponse> {
     const method = ProducerService.method.produceStream;
     const payload = serialize(method.input, { produce });
-    return this.#retry(method, (limit) => this.#attemptOnStream(payload, limit, control.signal), deadline, control);
+    const attempt = (limit: number) => this.#attemptOnStream(payload, hasIds, limit, control.signal);
+    return this.#retry(method, attempt, deadline, control);
   }
 
   async #retry<T>(
@@ -211,7 +215,12 @@ export class Connection {
     return this.#token ? within(this.#metadata(), { timeoutMs: deadline - now() }, slow) : new grpc.Metadata();
   }
 
-  async #attemptOnStream(payload: Buffer, deadline: number, signal?: AbortSignal): Promise<ProduceResponse> {
+  async #attemptOnStream(
+    payload: Buffer,
+    hasIds: boolean,
+    deadline: number,
+    signal?: AbortSignal,
+  ): Promise<ProduceResponse> {
     const metadata = await this.#metadataUntil(deadline);
     if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
     const [link, method] = [this.#link(), ProducerService.method.produceStream];
@@ -232,8 +241,9 @@ export class Connection {
     stream.on("data", ({ event }: ProduceStreamResponse) => {
       if (event.case === "ack") outcome = event.value.outcome;
       if (event.case !== "opened") return;
-      isSent = event.value.acceptsDelaysAndConditions;
+      isSent = hasIds ? event.value.acceptsMessageIds : event.value.acceptsDelaysAndConditions;
       if (isSent) stream.write(payload);
+      else if (hasIds) failure = new ThalwegError("UNSUPPORTED", "message ids need a broker of version 0.11");
       else failure = new ThalwegError("UNSUPPORTED", "delays and expected offsets need a broker of version 0.10");
       stream.end();
     });

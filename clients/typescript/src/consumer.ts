@@ -1,7 +1,7 @@
 import type { Connection } from "./connection.js";
 import { checkFinished, checkHandler, hasCode, isRetriable, ThalwegError } from "./error.js";
 import type { Job } from "./member.js";
-import { toNumber } from "./options.js";
+import { toMilliseconds, toNumber } from "./options.js";
 import type { ConsumerRecord } from "./record.js";
 import { type BatchOptions, handlerFailed, Run, type RunOptions } from "./run.js";
 import type { Health, Subscription } from "./subscription.js";
@@ -71,7 +71,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   async runBatches(handler: (records: ConsumerRecord[]) => unknown, options: BatchOptions = {}): Promise<void> {
     checkHandler(handler);
     const { maxRecords, maxWaitMs, ...others } = options;
-    const [limit, wait] = [toNumber("maxRecords", maxRecords ?? 500), toNumber("maxWaitMs", maxWaitMs ?? 1000)];
+    const [limit, wait] = [toNumber("maxRecords", maxRecords ?? 500), toMilliseconds("maxWaitMs", maxWaitMs ?? 1000)];
     if (!(Number.isInteger(limit) && limit >= 1 && wait >= 0))
       throw new RangeError("maxRecords must be at least 1, and maxWaitMs at least 0");
     await this.#run(new Run(this.#connection, this.#subscription, handler, others), limit, wait);

@@ -1,18 +1,19 @@
-// Delayed records: their headers, and the calls that list, count and cancel them.
+// Delayed records: their headers, and the calls that list, count, cancel and reschedule them.
 
 import { types } from "node:util";
 import { create } from "@bufbuild/protobuf";
 import { call } from "./admin.js";
 import type { Connection } from "./connection.js";
-import { invalid } from "./error.js";
+import type { Duration } from "./duration.js";
+import { invalid, ThalwegError } from "./error.js";
 import { RecordSchema } from "./gen/thalweg/v1/common_pb.js";
 import { DelayService, type DelayedRecord as WireDelayedRecord } from "./gen/thalweg/v1/delay_pb.js";
-import { parse, toNumber } from "./options.js";
-import { ConsumerRecord, type Header, type Message } from "./record.js";
+import { parse, toMilliseconds, toNumber } from "./options.js";
+import { ConsumerRecord, checkId, type Header, type Message } from "./record.js";
+import { within } from "./waiting.js";
 
 const MAX_DELAY_MS = 366 * 86_400_000;
 const YEAR_2001_MS = 978_307_200_000;
-const MAX_ID_BYTES = 249;
 /** The most ids of a request, and the most records of a page. */
 const PAGE = 1_000;
 
@@ -21,6 +22,22 @@ export interface Cancellation {
   /** The number of records that never appear in the topic. */
   cancelled: number;
   /** The number of records whose delivery has begun. Records that are already delivered do not count. */
+  tooLate: number;
+}
+
+/** The new time for `rescheduleDelayed`. Give one of the two fields. */
+export interface Due {
+  /** The delay from now on. At most 366 days. */
+  delayMs?: Duration;
+  /** The time. A number counts milliseconds since the Unix epoch. */
+  deliverAt?: Date | number;
+}
+
+/** The result of `rescheduleDelayed`. Both numbers are 0 if no record with the id waits. */
+export interface Rescheduling {
+  /** The number of records that have the new time. */
+  rescheduled: number;
+  /** The number of records whose delivery has begun. */
   tooLate: number;
 }
 
@@ -49,7 +66,7 @@ export class DelayedRecord extends ConsumerRecord {
   }
 }
 
-/** Checks the delay of a message, and returns it as headers. It rounds up, so that no record is early. */
+/** Checks the delay of a message, and returns it as headers. */
 export function delayHeaders({ delayMs, deliverAt, delayId, expectedOffset }: Message): Header<string>[] | undefined {
   if (delayMs == null && deliverAt == null) {
     if (delayId) throw invalid("delayId needs delayMs or deliverAt");
@@ -58,26 +75,48 @@ export function delayHeaders({ delayMs, deliverAt, delayId, expectedOffset }: Me
   if ([delayMs, deliverAt, expectedOffset].filter((one) => one != null).length > 1) {
     throw invalid("give only one of delayMs, deliverAt and expectedOffset");
   }
-  let ms: number;
-  if (deliverAt == null) {
-    ms = toNumber("delayMs", delayMs);
-    if (!(ms >= 0 && ms <= MAX_DELAY_MS)) throw invalid(`delayMs must be from 0 to 366 days, not ${delayMs}`);
-  } else {
-    ms = types.isDate(deliverAt) ? deliverAt.getTime() : toNumber("deliverAt", deliverAt);
-    if (!(ms >= YEAR_2001_MS && ms <= Date.now() + MAX_DELAY_MS)) {
-      const range = "from the year 2001 to 366 days from now";
-      throw invalid(`deliverAt must be ${range}, as a Date or in milliseconds, not ${deliverAt}`);
-    }
+  const name = deliverAt == null ? "thalweg-delay" : "thalweg-deliver-at";
+  const due: Header<string> = [name, String(dueMs({ delayMs, deliverAt }))];
+  return delayId ? [due, ["thalweg-delay-id", checkId("delayId", delayId)]] : [due];
+}
+
+/** Checks the delay, or else the time, and returns it in milliseconds. It rounds up, so that no record is early. */
+function dueMs({ delayMs, deliverAt }: Due): number {
+  if (delayMs != null) {
+    const ms = toMilliseconds("delayMs", delayMs);
+    if (!(ms >= 0 && ms <= MAX_DELAY_MS)) throw invalid(`delayMs must be from 0 to 366 days, not ${ms}`);
+    return Math.ceil(ms);
   }
-  const due: Header<string> = [deliverAt == null ? "thalweg-delay" : "thalweg-deliver-at", String(Math.ceil(ms))];
-  if (!delayId) return [due];
-  const bytes = Buffer.byteLength(delayId);
-  if (bytes > MAX_ID_BYTES) throw invalid(`delayId has ${bytes} bytes, and the limit is ${MAX_ID_BYTES}`);
-  return [due, ["thalweg-delay-id", delayId]];
+  const ms = types.isDate(deliverAt) ? deliverAt.getTime() : toNumber("deliverAt", deliverAt);
+  if (!(ms >= YEAR_2001_MS && ms <= Date.now() + MAX_DELAY_MS)) {
+    const range = "from the year 2001 to 366 days from now";
+    throw invalid(`deliverAt must be ${range}, as a Date or in milliseconds, not ${deliverAt}`);
+  }
+  return Math.ceil(ms);
+}
+
+/** Waits for the earlier messages that the client's producers have for a topic. */
+async function waitForSends(connection: Connection, topic: string): Promise<void> {
+  const sent = Promise.all([...connection.busy].map((producer) => producer.waitForTopic(topic)));
+  const text = `earlier records for ${topic} have no acknowledgement yet`;
+  const timedOut = () => new ThalwegError("WAIT_TIMED_OUT", text, { retriable: true, cause: connection.lastFailure });
+  await within(sent, { timeoutMs: connection.timeoutMs }, timedOut);
+}
+
+/** Gives the records with this id a new time. */
+export async function reschedule(connection: Connection, topic: string, id: string, given: Due): Promise<Rescheduling> {
+  const to = parse(given, { delayMs: "duration", deliverAt: "any" });
+  if (Object.keys(to).length !== 1) throw invalid("give either delayMs or deliverAt");
+  const due = { case: to.delayMs === undefined ? "atMs" : "afterMs", value: BigInt(dueMs(to)) } as const;
+  const ids = [checkId("the id", id)];
+  await waitForSends(connection, topic);
+  const answer = await call(connection, DelayService.method.rescheduleDelayedRecords, { topic, ids, due });
+  return { rescheduled: Number(answer.rescheduled), tooLate: Number(answer.tooLate) };
 }
 
 /** Cancels the records with these ids. */
 export async function cancel(connection: Connection, topic: string, all: readonly string[]): Promise<Cancellation> {
+  await waitForSends(connection, topic);
   const result = { cancelled: 0, tooLate: 0 };
   for (let start = 0; start < all.length; start += PAGE) {
     const ids = all.slice(start, start + PAGE);

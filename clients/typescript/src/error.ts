@@ -1,7 +1,8 @@
 import { types } from "node:util";
 import { type ServiceError, status } from "@grpc/grpc-js";
+import type { Duration } from "./duration.js";
 import { ErrorCode, type Error as ErrorField } from "./gen/thalweg/v1/common_pb.js";
-import { toNumber } from "./options.js";
+import { toMilliseconds } from "./options.js";
 
 /** A failure that a server reported, or one of the client. */
 export class ThalwegError extends Error {
@@ -62,10 +63,26 @@ export class Retry extends Error {
   readonly delayMs: number;
   /** @internal See `isPermanentForThalweg`. */
   readonly isRetryForThalweg = true;
+  /** @internal Whether the delivery does not count. */
+  readonly isSnooze: boolean = false;
+  /** @internal Whether the pause is a number that is so small that it is probably meant as seconds. */
+  readonly looksLikeSeconds: boolean;
 
-  constructor(delayMs: number, reason = "the handler has asked for a retry") {
+  constructor(delayMs: Duration, reason = "the handler has asked for a retry") {
     super(reason);
-    this.delayMs = toNumber("delayMs", delayMs);
+    this.delayMs = toMilliseconds("delayMs", delayMs);
+    this.looksLikeSeconds = typeof delayMs !== "object" && this.delayMs > 0 && this.delayMs < 1000;
+  }
+}
+
+/** Like `Retry`, but this delivery does not count. Use it for a job that is too early, or over a rate limit. */
+export class Snooze extends Retry {
+  override readonly name: string = "Snooze";
+  /** @internal */
+  override readonly isSnooze = true;
+
+  constructor(delayMs: Duration) {
+    super(delayMs, "the handler has snoozed the job");
   }
 }
 

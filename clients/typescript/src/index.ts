@@ -4,20 +4,24 @@
  * @module thalweg
  */
 
-export type { Partition, PartitionLag, Queue, QueuePartition, Start, Topic, TopicOptions } from "./admin.js";
+export type { Partition, PartitionLag, Start, Topic, TopicOptions } from "./admin.js";
 export { Client } from "./client.js";
 export type { ClientOptions, Logger } from "./connection.js";
 export type { Consumer } from "./consumer.js";
-export type { Cancellation, DelayedRecord, ListDelayedOptions } from "./delays.js";
-export { OffsetConflict, PermanentError, Reject, Retry, ThalwegError } from "./error.js";
+export type { DeadRecord, ListDeadOptions, RecordPlace, Redrive, RedriveOptions } from "./dead-records.js";
+export type { Cancellation, DelayedRecord, Due, ListDelayedOptions, Rescheduling } from "./delays.js";
+export type { Duration, DurationFields } from "./duration.js";
+export { OffsetConflict, PermanentError, Reject, Retry, Snooze, ThalwegError } from "./error.js";
 export type { PartitionsCallback } from "./member.js";
 export { partitionForKey } from "./partitioner.js";
 export type { DeliveryCallback, Producer, SendAllOptions } from "./producer.js";
+export type { Queue, QueuePartition } from "./queues.js";
 export type { ReadOptions } from "./reader.js";
 export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";
 export type { Schema, SchemaReference } from "./schemas.js";
 export type { ProducerOptions } from "./sender.js";
+export type { Setting } from "./settings.js";
 export type { Requests, Stub, StubMethod } from "./stubs.js";
 export type { ConsumerOptions, Health } from "./subscription.js";
 export type { Transaction, TransactionalProducer, TransactionOptions } from "./transaction.js";

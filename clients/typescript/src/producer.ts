@@ -1,7 +1,8 @@
 import { ThalwegError } from "./error.js";
+import { refuseOptions } from "./options.js";
 import type { Message, Position } from "./record.js";
 import type { Sender } from "./sender.js";
-import { parseWait, type WaitOptions } from "./waiting.js";
+import type { WaitOptions } from "./waiting.js";
 
 /** Gets the failure of a message, or null and its position. */
 export type DeliveryCallback = (error: ThalwegError | null, position?: Position) => void;
@@ -40,7 +41,6 @@ export class Producer {
     messages: Iterable<Message>,
     { expectedOffset, ...wait }: SendAllOptions & WaitOptions,
   ): Promise<Position> {
-    parseWait(wait);
     return this.#sender.sendAll(this.#topic, messages, expectedOffset, wait);
   }
 
@@ -49,6 +49,7 @@ export class Producer {
    * the outcome. Without one, a failure is logged, and `flush` throws it.
    */
   async enqueue(message: Message, callback?: DeliveryCallback): Promise<void> {
+    refuseOptions(callback);
     if (typeof callback !== "function") return this.#sender.enqueue(this.#topic, message);
     const report = (outcome: Position | ThalwegError): void =>
       queueMicrotask(() => (outcome instanceof ThalwegError ? callback(outcome) : callback(null, outcome)));

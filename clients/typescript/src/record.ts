@@ -1,5 +1,7 @@
 import { types } from "node:util";
 import { type Context, context, createTraceState, isSpanContextValid, type Span, trace } from "@opentelemetry/api";
+import type { Duration } from "./duration.js";
+import { invalid } from "./error.js";
 import { IsolationLevel, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import type { PartitionData } from "./gen/thalweg/v1/consumer_pb.js";
 import type { Delivery } from "./gen/thalweg/v1/queue_pb.js";
@@ -26,7 +28,7 @@ export interface Message {
    * How long the cluster keeps the message before it appears in the topic. At most 366 days. Give at most one of
    * `delayMs`, `deliverAt` and `expectedOffset`.
    */
-  delayMs?: number;
+  delayMs?: Duration;
   /** When the message appears in the topic. A number counts milliseconds since the Unix epoch. */
   deliverAt?: Date | number;
   /** The id for `cancelDelayed`, of at most 249 bytes. Messages may share it. Default: a new id. */
@@ -36,6 +38,11 @@ export interface Message {
    * It needs a key, a partition, or a topic with one partition.
    */
   expectedOffset?: number;
+  /**
+   * Deduplicates the message: a repeat within the topic's `dedup.window.ms` is not stored. From 1 to 249 bytes. Without
+   * a key or a partition, the id chooses the partition.
+   */
+  messageId?: string;
 }
 
 /** The place of a written record. */
@@ -45,6 +52,8 @@ export interface Position {
   offset: number;
   /** The id of a delayed record. */
   delayId?: string;
+  /** True if the record was not stored because of its `messageId`. The offset is then that of the first record. */
+  repeat?: boolean;
 }
 
 /** A partition of a topic. */
@@ -107,7 +116,10 @@ export class Job extends ConsumerRecord {
   readonly deliveryCount: number;
   /** Whether the record is dead if this delivery fails. */
   readonly isLastDelivery: boolean;
-  /** Is aborted if the lock is lost or the worker fails. Its reason is a `ThalwegError`, such as LOCK_LOST. */
+  /**
+   * Is aborted at the queue's job timeout, if the lock is lost, and if the worker fails. Its reason is a `ThalwegError`,
+   * such as JOB_TIMED_OUT or LOCK_LOST.
+   */
   readonly signal: AbortSignal;
 
   /** @internal */
@@ -129,8 +141,23 @@ export function decode({ topic, partition, data }: PartitionData): ConsumerRecor
   return data.case === "records" ? data.value.records.map((one) => new ConsumerRecord(topic, partition, one)) : [];
 }
 
-const DELAY_FIELDS = ["delayMs", "deliverAt", "delayId"] as const;
-const FIELDS = ["value", "key", "headers", "partition", "timestampMs", ...DELAY_FIELDS, "expectedOffset"] as const;
+const OPTIONS = ["delayMs", "deliverAt", "delayId", "expectedOffset", "messageId"] as const;
+const FIELDS = ["value", "key", "headers", "partition", "timestampMs", ...OPTIONS] as const;
+const MESSAGE_ID = "thalweg-message-id";
+const MAX_ID_BYTES = 249;
+
+/** Checks the id of a message or a delay. */
+export function checkId(name: string, id: string): string {
+  if (typeof id !== "string") throw new TypeError(`${name} must be a string, not ${typeof id}`);
+  const bytes = Buffer.byteLength(id);
+  if (bytes < 1 || bytes > MAX_ID_BYTES) throw invalid(`${name} must have 1 to ${MAX_ID_BYTES} bytes, not ${bytes}`);
+  return id;
+}
+
+/** Returns the message id of a record to write. */
+export function messageIdOf({ headers }: WireRecord): Uint8Array | undefined {
+  return headers.findLast(({ key }) => key === MESSAGE_ID)?.value;
+}
 
 /** Copies a message, so that the caller may reuse its buffers. Adds a trace context unless it has one. */
 export function encode(message: Message, own?: Span, added?: Header<Data>[]): WireRecord {
@@ -144,6 +171,7 @@ export function encode(message: Message, own?: Span, added?: Header<Data>[]): Wi
     const state = span.traceState?.serialize();
     if (state) headers.push(["tracestate", state]);
   }
+  if (message.messageId != null) headers.push([MESSAGE_ID, checkId("messageId", message.messageId)]);
   // A record that is delayed again may still have the headers of its last delay.
   if (added) headers = [...headers.filter(([name]) => !/^thalweg-(delay|delay-id|deliver-at)$/.test(name)), ...added];
   return {

@@ -1,7 +1,8 @@
 import { context } from "@opentelemetry/api";
 import type { Connection } from "./connection.js";
+import type { Duration } from "./duration.js";
 import { asThalwegError, checkFinished, hasCode, isRetriable, type PermanentError, ThalwegError } from "./error.js";
-import { parse } from "./options.js";
+import { type Parsed, parse } from "./options.js";
 import type { ConsumerRecord, Data, Header, Message } from "./record.js";
 import { Sender } from "./sender.js";
 import type { Subscription } from "./subscription.js";
@@ -15,9 +16,9 @@ export interface RunOptions {
   /** How often the handler is called for a record that fails. Default 3. */
   attempts?: number;
   /** The pause before the second attempt. Each further pause is twice as long. Default 200. */
-  retryPauseMs?: number;
+  retryPauseMs?: Duration;
   /** The longest pause between two attempts. Default: 10,000, or `retryPauseMs` if that is longer. */
-  maxRetryPauseMs?: number;
+  maxRetryPauseMs?: Duration;
   /** The topic for records that have failed in all attempts. Without it the consumer stops at such a record. */
   deadLetter?: string;
 }
@@ -27,7 +28,7 @@ export interface BatchOptions extends RunOptions {
   /** The most records of one call. Default 500. */
   maxRecords?: number;
   /** How long records wait for more. Default 1,000. */
-  maxWaitMs?: number;
+  maxWaitMs?: Duration;
 }
 
 /** Calls a handler, and decides about the records for which it fails. */
@@ -36,7 +37,7 @@ export class Run {
   readonly #connection: Connection;
   readonly #subscription: Subscription;
   readonly #handler: (records: ConsumerRecord[]) => unknown;
-  readonly #options: RunOptions;
+  readonly #options: Parsed<RunOptions>;
   readonly #attempts: number;
   readonly #deadLetters: Sender;
 
@@ -49,8 +50,8 @@ export class Run {
     this.#options = parse(given, {
       concurrency: "number",
       attempts: "number",
-      retryPauseMs: "number",
-      maxRetryPauseMs: "number",
+      retryPauseMs: "duration",
+      maxRetryPauseMs: "duration",
       deadLetter: "string",
     });
     const { concurrency = 1, attempts = 3, deadLetter } = this.#options;

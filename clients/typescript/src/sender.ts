@@ -3,14 +3,15 @@ import type { Span } from "@opentelemetry/api";
 import { METADATA_AGE_MS, metadata } from "./admin.js";
 import type { Connection, Control } from "./connection.js";
 import { delayHeaders } from "./delays.js";
+import type { Duration } from "./duration.js";
 import { asThalwegError, copyOf, hasCode, invalid, OffsetConflict, ThalwegError } from "./error.js";
 import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
-import { ProducerService } from "./gen/thalweg/v1/producer_pb.js";
+import { type ProduceResponse, ProducerService } from "./gen/thalweg/v1/producer_pb.js";
 import { parse, toNumber } from "./options.js";
 import { partitionForKey } from "./partitioner.js";
-import { dataBytes, encode, type Message, type Position } from "./record.js";
+import { dataBytes, encode, type Message, messageIdOf, type Position } from "./record.js";
 import { endSend, startSend } from "./tracing.js";
-import { Notifier, now, turnOfEventLoop, type WaitOptions, within } from "./waiting.js";
+import { Notifier, now, parseWait, turnOfEventLoop, type WaitOptions, within } from "./waiting.js";
 
 /** A batch stays below the 1 MiB that nginx allows for a request by default. */
 const BATCH_BYTES = 512 << 10;
@@ -32,11 +33,11 @@ export const SEQUENCE_LOST = ["UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "I
 /** Options of a producer. */
 export interface ProducerOptions {
   /** How long a batch waits for more records. Default 5. */
-  lingerMs?: number;
+  lingerMs?: Duration;
   /** The most bytes of records without an acknowledgement. Further records wait for room. Default 32 MiB. */
   bufferBytes?: number;
   /** The time limit for a record in the buffer, with retries. It also limits the wait for room. Default 120,000. */
-  deliveryTimeoutMs?: number;
+  deliveryTimeoutMs?: Duration;
 }
 
 /** A producer id and its epoch. */
@@ -45,8 +46,8 @@ export interface Identity {
   producerEpoch: number;
 }
 
-/** The offset, the id of a delay, or the failure of each record of a batch. */
-type Outcomes = (number | string | ThalwegError)[];
+/** The position or the failure of each record of a batch. */
+type Outcomes = (Position | ThalwegError)[];
 
 class Batch {
   readonly created = now();
@@ -135,6 +136,7 @@ export class Sender {
   #usedBytes = 0;
   /** The end of the line of records that wait for room or for their topic. The line keeps their order. */
   #line: Promise<void> | undefined;
+  readonly #topicsInLine = new Set<string>();
   #identity: Promise<Identity> | undefined;
   readonly #unfinished = new Set<Batch>();
   /** The first batch with a failure since the last flush. */
@@ -148,7 +150,7 @@ export class Sender {
   #failedLookup: { topic: string; at: number; error: ThalwegError } | undefined;
 
   constructor(connection: Connection, given: ProducerOptions, transactionalId = "") {
-    const options = parse(given, { lingerMs: "number", bufferBytes: "number", deliveryTimeoutMs: "number" });
+    const options = parse(given, { lingerMs: "duration", bufferBytes: "number", deliveryTimeoutMs: "duration" });
     this.#connection = connection;
     this.transactionalId = transactionalId;
     this.#lingerMs = options.lingerMs ?? 5;
@@ -202,6 +204,8 @@ export class Sender {
 
   /** Adds a message to its batch, and waits for the acknowledgement. */
   async send(topic: string, message: Message, options?: WaitOptions, rest?: Message[]): Promise<Position> {
+    // A message with wrong options must not be sent.
+    if (options) parseWait(options);
     const waiter: Waiter = {};
     const outcome = new Promise<Position>((resolve, reject) => {
       waiter.report = (one) => (one instanceof ThalwegError ? reject(one) : resolve(one));
@@ -269,11 +273,15 @@ export class Sender {
     const line: Promise<void> = added
       .catch((error) => endSend(span, error))
       .then(() => {
-        if (this.#line === line) this.#line = undefined;
+        if (this.#line === line) {
+          this.#line = undefined;
+          this.#topicsInLine.clear();
+        }
         this.#connection.failures.buffer(-1);
         this.#tellClient();
       });
     this.#line = line;
+    this.#topicsInLine.add(topic);
     this.#tellClient();
     return line.then(() => added);
   }
@@ -317,7 +325,8 @@ export class Sender {
     const topic = this.#knownTopic(entry);
     if (!topic || this.#usedBytes + entry.size > this.#bufferBytes) return false;
     const { key } = entry.record;
-    const partition = entry.partition ?? (key ? partitionForKey(key, topic.partitions) : keyless(topic));
+    const hashed = key ?? messageIdOf(entry.record);
+    const partition = entry.partition ?? (hashed ? partitionForKey(hashed, topic.partitions) : keyless(topic));
     const rest = entry.condition?.rest;
     if (rest && entry.partition === undefined && topic.partitions > 1) {
       if (!key || rest.some((one) => !one.key || partitionForKey(one.key, topic.partitions) !== partition)) {
@@ -389,10 +398,10 @@ export class Sender {
     queue.writingSince = undefined;
   }
 
-  #finish({ topic, partition }: Queue, batch: Batch, outcomes: Outcomes): void {
+  #finish({ topic }: Queue, batch: Batch, outcomes: Outcomes): void {
     let unawaited = 0;
     for (const [index, outcome] of outcomes.entries()) {
-      if (typeof outcome !== "object") continue;
+      if (!(outcome instanceof ThalwegError)) continue;
       // The records of a conditional write share the waiter of the first one.
       const waiter = batch.watched.get(batch.expected === undefined ? index : 0)?.waiter;
       if (waiter?.report && !this.transactionalId) continue;
@@ -407,11 +416,8 @@ export class Sender {
     if (batch.failure && !this.transactionalId) this.#connection.failures.add(unawaited, topic.name, batch.failure);
     for (const [index, { span, waiter }] of batch.watched) {
       const outcome = outcomes[index] as Outcomes[number];
-      let position: Position | undefined;
-      if (typeof outcome === "number") position = { partition, offset: outcome };
-      else if (typeof outcome === "string") position = { partition, offset: -1, delayId: outcome };
-      endSend(span, outcome, position);
-      waiter?.report?.(position ?? (outcome as ThalwegError));
+      endSend(span, outcome, outcome instanceof ThalwegError ? undefined : outcome);
+      waiter?.report?.(outcome);
     }
     batch.end(outcomes);
     this.#room.notify();
@@ -451,12 +457,13 @@ export class Sender {
       delay: queue.isDelayed ? {} : undefined,
       expectedOffset: expected === undefined ? undefined : BigInt(expected),
     };
-    let offsets: Outcomes;
+    const hasIds = records.some(messageIdOf);
+    let positions: Position[];
     try {
-      const answer = await (queue.isDelayed || expected !== undefined
-        ? this.#connection.checkedProduce(request, deadline, queue.control)
+      const answer = await (queue.isDelayed || expected !== undefined || hasIds
+        ? this.#connection.checkedProduce(request, hasIds, deadline, queue.control)
         : this.#connection.call(ProducerService.method.produce, request, deadline, queue.control));
-      offsets = queue.isDelayed ? answer.delayIds : answer.positions.map((position) => Number(position.offset));
+      positions = positionsOf(queue, answer);
     } catch (thrown) {
       const error = asThalwegError(thrown);
       if (error.code !== "DUPLICATE_SEQUENCE") {
@@ -473,11 +480,11 @@ export class Sender {
         }
         throw error;
       }
-      offsets = records.map(() => -1);
+      positions = records.map(() => ({ partition: queue.partition, offset: -1 }));
     }
     queue.sequence = (queue.sequence + records.length) & 0x7fffffff;
     this.#cause = undefined;
-    return offsets;
+    return positions;
   }
 
   /** A partition begins with the producer's identity. Later, a higher epoch makes the broker refuse late requests. */
@@ -520,6 +527,14 @@ export class Sender {
     for (const topic of this.#topics.values()) for (const queue of topic.queues.values()) queue.hurry.notify();
   }
 
+  /** Waits until the earlier records of a topic are written or have failed. `flush` still reports failures. */
+  async waitForTopic(topic: string): Promise<void> {
+    if (this.#topicsInLine.has(topic)) await this.#line;
+    const queues = [...(this.#topics.get(topic)?.queues.values() ?? [])];
+    if (queues.length > 0) this.#hurryAll();
+    await Promise.all(queues.map((queue) => queue.last?.done));
+  }
+
   /** Waits for all earlier records. Throws their first failure, also if another flush has thrown it meanwhile. */
   async flush(options: WaitOptions = {}): Promise<void> {
     const waiting = async (): Promise<(Batch | undefined)[]> => {
@@ -553,6 +568,15 @@ export class Sender {
       await this.giveUp(this.timedOut("CLOSED", "the producer was closed before the acknowledgement"));
     }
   }
+}
+
+function positionsOf({ partition, isDelayed }: Queue, answer: ProduceResponse): Position[] {
+  return answer.positions.map(({ offset, repeat }, index) => {
+    const position: Position = { partition, offset: Number(offset) };
+    if (isDelayed) position.delayId = answer.delayIds[index];
+    if (repeat) position.repeat = true;
+    return position;
+  });
 }
 
 /** The bytes that a record counts in the buffer. */

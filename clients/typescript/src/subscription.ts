@@ -3,6 +3,7 @@ import { setMaxListeners } from "node:events";
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { ServiceError } from "@grpc/grpc-js";
 import type { Connection, Stream } from "./connection.js";
+import type { Duration } from "./duration.js";
 import { checkFinished, fromField, hasCode, isRetriable, NOT_A_MEMBER, ThalwegError } from "./error.js";
 import {
   GroupService,
@@ -38,11 +39,11 @@ export interface ConsumerOptions {
   /** Whether to get the records of open and aborted transactions too. Default false. */
   readUncommitted?: boolean;
   /** The time between two commits. Default 5,000. */
-  commitIntervalMs?: number;
+  commitIntervalMs?: Duration;
   /** The time limit for handling one record. After it the consumer leaves the group and fails. Default one hour. */
-  jobTimeoutMs?: number;
+  jobTimeoutMs?: Duration;
   /** How long the group waits for a member that has vanished. Default: the coordinators' setting, usually 45,000. */
-  sessionTimeoutMs?: number;
+  sessionTimeoutMs?: Duration;
   /** Makes the member static: it keeps its partitions through a restart within the session timeout. */
   instanceId?: string;
   /** Whether finished records are committed. If false, only `commit` commits. Default true. */
@@ -97,9 +98,9 @@ export class Subscription {
       group: "string",
       start: "string",
       readUncommitted: "boolean",
-      commitIntervalMs: "number",
-      jobTimeoutMs: "number",
-      sessionTimeoutMs: "number",
+      commitIntervalMs: "duration",
+      jobTimeoutMs: "duration",
+      sessionTimeoutMs: "duration",
       instanceId: "string",
       autoCommit: "boolean",
       onAssigned: "function",

@@ -1,5 +1,6 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Connection, Control } from "./connection.js";
+import type { Duration } from "./duration.js";
 import {
   asThalwegError,
   checkFinished,
@@ -12,7 +13,7 @@ import {
 } from "./error.js";
 import type { CommitOffsetsRequestSchema } from "./gen/thalweg/v1/group_pb.js";
 import { TransactionOutcome, TransactionService } from "./gen/thalweg/v1/transaction_pb.js";
-import { toNumber } from "./options.js";
+import { checkNames, refuseOptions, toMilliseconds } from "./options.js";
 import type { SendAllOptions } from "./producer.js";
 import type { Message, Position } from "./record.js";
 import { type Identity, type ProducerOptions, SEQUENCE_LOST, Sender } from "./sender.js";
@@ -33,7 +34,7 @@ export type Offsets = MessageInitShape<typeof CommitOffsetsRequestSchema>;
 /** Options of a producer of transactions. */
 export interface TransactionOptions extends ProducerOptions {
   /** How long a transaction may be open before the cluster aborts it. Default 60,000. */
-  transactionTimeoutMs?: number;
+  transactionTimeoutMs?: Duration;
 }
 
 /**
@@ -110,6 +111,26 @@ class Sends {
   }
 }
 
+function transactionOf(sender: Sender, sends: Sends): Transaction {
+  return {
+    enqueue: (topic, message, options?: unknown) =>
+      sends.add(() => {
+        refuseOptions(options);
+        return sender.enqueue(topic, message);
+      }),
+    send: (topic, message, options?: unknown) =>
+      sends.add(() => {
+        refuseOptions(options);
+        return sender.send(topic, message);
+      }) as Promise<Position>,
+    sendAll: (topic, messages, options) =>
+      sends.add(() => {
+        checkNames(options, "expectedOffset");
+        return sender.sendAll(topic, messages, options.expectedOffset);
+      }) as Promise<Position>,
+  };
+}
+
 /** Runs one transaction at a time. A later producer with the same id ends this one: it gets PRODUCER_FENCED. */
 export class TransactionalProducer {
   readonly #connection: Connection;
@@ -136,7 +157,8 @@ export class TransactionalProducer {
     if (!id) throw new TypeError("the transactional id is empty");
     this.#connection = connection;
     this.#sender = new Sender(connection, options, id);
-    this.#timeoutMs = transactionTimeoutMs == null ? undefined : toNumber("transactionTimeoutMs", transactionTimeoutMs);
+    this.#timeoutMs =
+      transactionTimeoutMs == null ? undefined : toMilliseconds("transactionTimeoutMs", transactionTimeoutMs);
   }
 
   /**
@@ -186,12 +208,7 @@ export class TransactionalProducer {
       [this.#open, this.#unsettled] = [sends, ABORT];
       let result: T;
       try {
-        result = await fill({
-          enqueue: (topic, message) => sends.add(() => sender.enqueue(topic, message)),
-          send: (topic, message) => sends.add(() => sender.send(topic, message)) as Promise<Position>,
-          sendAll: (topic, messages, options) =>
-            sends.add(() => sender.sendAll(topic, messages, options.expectedOffset)) as Promise<Position>,
-        });
+        result = await fill(transactionOf(sender, sends));
         checkFinished(result);
       } finally {
         sends.ended ??= "the transaction has ended";
@@ -201,6 +218,11 @@ export class TransactionalProducer {
       await this.#commit(sends, offsets?.(), limit());
       return result;
     });
+  }
+
+  /** @internal See `Sender.waitForTopic`. */
+  waitForTopic(topic: string): Promise<void> {
+    return this.#sender.waitForTopic(topic);
   }
 
   /** @internal Ends the transaction of an earlier process with this id. */

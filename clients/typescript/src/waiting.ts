@@ -2,6 +2,7 @@
 import { performance } from "node:perf_hooks";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "node:timers";
 import { setImmediate } from "node:timers/promises";
+import type { Duration } from "./duration.js";
 import { parse } from "./options.js";
 
 /** A loop that never has to wait lets the event loop serve the network after so many milliseconds. */
@@ -17,17 +18,17 @@ const clock = { reading: 0, at: 0, users: 0, timer: undefined as NodeJS.Timeout 
 /** Limits a wait. The work goes on when the wait has ended. */
 export interface WaitOptions {
   /** After this time the wait fails with WAIT_TIMED_OUT. */
-  timeoutMs?: number;
+  timeoutMs?: Duration;
   /** Ends the wait with the signal's reason. */
   signal?: AbortSignal;
 }
 
 /** Checks the options of a wait. A method that is used as a callback gets other arguments, such as a signal's name. */
-export function parseWait(options: WaitOptions): WaitOptions & { timeoutMs: number } {
+export function parseWait(options: WaitOptions): { timeoutMs: number; signal?: AbortSignal } {
   const isPlain = Object.prototype.toString.call(options) === "[object Object]";
   return {
     timeoutMs: Number.POSITIVE_INFINITY,
-    ...(isPlain && parse(options, { timeoutMs: "number", signal: "any" })),
+    ...(isPlain && parse(options, { timeoutMs: "duration", signal: "any" })),
   };
 }
 

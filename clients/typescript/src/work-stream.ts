@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import { setImmediate } from "node:timers";
+import { setImmediate } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceError } from "@grpc/grpc-js";
 import type { Connection, Stream } from "./connection.js";
@@ -17,11 +17,13 @@ import { Job } from "./record.js";
 import { backoff, now, sleep } from "./waiting.js";
 
 const TICK_MS = 100;
+/** The jobs of a series that end within this time may share a message. */
+const SHARING_MS = 5;
 /** A stream that has lasted this long resets the backoff. */
 const STABLE_AFTER_MS = 3_000;
 
 type Start = MessageInitShape<typeof WorkStartSchema> & { groupId: string };
-/** Runs a job. If it throws, the worker fails, and gives the job back. */
+/** Runs a job. If it throws, both the job and the worker fail. */
 type Handle = (job: Job, lock: Lock) => Promise<Verdict>;
 
 /** Keeps a worker connected to its queue. It runs once. */
@@ -36,6 +38,11 @@ export class WorkStream {
   #stream: Stream<typeof WorkRequestSchema, typeof WorkResponseSchema> | undefined;
   #failure: unknown;
   #isFlushDue = false;
+  /** The jobs that wait for their turn to begin. The first one has its turn. */
+  readonly #waiting: { job: Job; lock: Lock }[] = [];
+  #tickedAt = performance.now();
+  /** The duration of the newest lock. */
+  #lockMs = Number.POSITIVE_INFINITY;
 
   constructor(connection: Connection, start: Start) {
     this.#connection = connection;
@@ -48,7 +55,7 @@ export class WorkStream {
     const [locks, disconnected] = [this.#locks, this.#disconnected.signal];
     locks.concurrency = concurrency;
     this.#receive(handle).finally(() => this.#disconnected.abort());
-    await this.#tickUntil(() => this.isStopping && locks.held.size === 0);
+    await this.#tickUntil(() => this.isStopping && !locks.isBusy());
     const deadline = now() + this.#connection.timeoutMs;
     await this.#tickUntil(() => locks.unsettled() === 0 || disconnected.aborted || now() > deadline);
     if (locks.unsettled() > 0) {
@@ -64,10 +71,20 @@ export class WorkStream {
   }
 
   async #tickUntil(isOver: () => boolean): Promise<void> {
-    for (; !isOver(); await sleep(TICK_MS)) {
-      this.#locks.tick(performance.now());
-      this.#flush();
+    for (; !isOver(); await sleep(TICK_MS)) this.#tick();
+  }
+
+  #tick(): void {
+    const blockedMs = Math.round(performance.now() - this.#tickedAt);
+    if (blockedMs > this.#lockMs / 2) {
+      const advice = "which can let locks expire; raise lockMs, lower the concurrency, or use worker threads";
+      this.#connection.log.warn(
+        `queue ${this.#start.groupId}: the event loop was blocked for ${blockedMs} ms, ${advice}`,
+      );
     }
+    this.#tickedAt = performance.now();
+    this.#locks.tick(this.#tickedAt);
+    this.#flush();
   }
 
   #fail(failure: unknown): void {
@@ -128,17 +145,44 @@ export class WorkStream {
       this.#locks.connect(event.value);
       this.#flush();
     } else if (event.case === "settled") {
-      this.#locks.settled(event.value, performance.now());
+      this.#locks.settled(event.value);
     } else if (event.case === "delivered") {
       const arrival = performance.now();
+      const wasIdle = this.#waiting.length === 0;
       for (const delivery of event.value.deliveries) {
+        this.#lockMs = delivery.lockMs;
         for (const record of delivery.records) {
-          const lock = this.#locks.hold(delivery, record.offset, arrival);
-          if (this.isStopping) this.#locks.finish(lock, { outcome: Outcome.RETURN });
-          else this.#work(new Job(delivery, record, lock.lost.signal), lock, handle);
+          const lock = this.#locks.hold(delivery, record, arrival);
+          if (lock) this.#waiting.push({ job: new Job(delivery, record, lock.lost.signal), lock });
         }
       }
+      if (wasIdle) void this.#beginWaiting(handle);
     }
+  }
+
+  /** Begins one job in each turn of the event loop, because any handler may block it. */
+  async #beginWaiting(handle: Handle): Promise<void> {
+    for (let next = this.#waiting[0]; next; next = this.#waiting[0]) {
+      const { job, lock } = next;
+      if (this.isStopping || performance.now() > lock.beginBy) {
+        this.#locks.finish(lock, { outcome: Outcome.RETURN });
+      } else {
+        void this.#work(job, lock, handle);
+        await this.#sendBetweenHandlers();
+      }
+      this.#waiting.shift();
+    }
+    this.#flush();
+  }
+
+  /** Sends the settlements and renewals that are due. While an answer is outstanding, very short jobs share a message. */
+  async #sendBetweenHandlers(): Promise<void> {
+    await setImmediate();
+    if (performance.now() - this.#tickedAt > SHARING_MS) this.#tick();
+    else if (this.#locks.awaitsAnswer()) return;
+    else this.#flush();
+    // HTTP/2 writes a message in the next turn of the event loop.
+    await setImmediate();
   }
 
   async #work(job: Job, lock: Lock, handle: Handle): Promise<void> {
@@ -146,10 +190,12 @@ export class WorkStream {
       this.#locks.finish(lock, await handle(job, lock));
     } catch (failure) {
       this.#fail(failure);
-      this.#locks.finish(lock, { outcome: Outcome.RETURN });
+      // The delivery counts. Otherwise one job could end each worker that gets it, and never die.
+      this.#locks.finish(lock, { outcome: Outcome.RELEASE, reason: "the job has ended its worker" });
     }
+    if (this.#waiting.length > 0) return;
     // The jobs that end in one turn of the event loop share a message.
-    if (!this.#isFlushDue) setImmediate(() => this.#flush());
+    if (!this.#isFlushDue) setImmediate().then(() => this.#flush());
     this.#isFlushDue = true;
   }
 

@@ -1,9 +1,10 @@
 import { AsyncResource } from "node:async_hooks";
 import { inspect, types } from "node:util";
 import type { Connection } from "./connection.js";
-import { checkFinished, checkHandler, type PermanentError, type Retry, ThalwegError } from "./error.js";
+import type { Duration } from "./duration.js";
+import { checkFinished, checkHandler, hasCode, type PermanentError, type Retry, ThalwegError } from "./error.js";
 import { Outcome } from "./gen/thalweg/v1/queue_pb.js";
-import { type Lock, place, type Verdict } from "./locks.js";
+import { type Lock, place, TIMED_OUT, type Verdict } from "./locks.js";
 import { parse } from "./options.js";
 import type { Job } from "./record.js";
 import { traced } from "./tracing.js";
@@ -20,7 +21,7 @@ export interface WorkerOptions {
    * The duration of a lock, from 1 s to 12 h. The records of a worker that has vanished are delivered again after that
    * time. Default: the queue's setting.
    */
-  lockMs?: number;
+  lockMs?: Duration;
 }
 
 /** Options for calling the handler of a queue. */
@@ -36,6 +37,7 @@ export class Worker {
   readonly #stream: WorkStream;
   readonly #onEnd: () => void;
   #ended: Promise<unknown> | undefined;
+  #hasWarnedOfUnit = false;
 
   /** @internal */
   constructor(
@@ -45,7 +47,7 @@ export class Worker {
     options: WorkerOptions,
     onEnd: () => void,
   ) {
-    const { lockMs } = parse(options, { lockMs: "number" });
+    const { lockMs } = parse(options, { lockMs: "duration" });
     const names = [topics].flat();
     if (![group, ...names].every((name) => typeof name === "string")) {
       throw new TypeError("the first argument is the queue's id, and the second has the topics");
@@ -63,9 +65,9 @@ export class Worker {
   /**
    * Awaits the handler for each job until `stop`. If the handler returns, the record is accepted. If it throws, the queue
    * delivers the record again, or the record is dead if that was its last delivery. `Reject` makes it dead at once, and
-   * `Retry` chooses the pause.
+   * `Retry` chooses the pause. With `Snooze`, the delivery does not count.
    *
-   * A handler that blocks the event loop also blocks the renewal of locks.
+   * Locks are renewed between handlers, but not while the event loop is blocked. Keep each block below a third of the lock.
    */
   async run(handler: (job: Job) => unknown, options: WorkOptions = {}): Promise<void> {
     checkHandler(handler);
@@ -82,24 +84,47 @@ export class Worker {
   }
 
   async #handle(handler: (job: Job) => unknown, job: Job, lock: Lock): Promise<Verdict> {
-    const count = job.deliveryCount;
     let result: unknown;
     try {
-      result = await traced([job], this.#group, () => handler(job));
+      result = await traced([job], this.#group, async () => {
+        const returned = await handler(job);
+        // A handler that returns an error, as in Go, has not done its job.
+        if (types.isNativeError(returned)) throw returned;
+        return returned;
+      });
     } catch (cause) {
-      const { isPermanentForThalweg, isRetryForThalweg, delayMs, name, message }: PermanentError & Retry =
-        Object(cause);
-      const text = isRetryForThalweg || name === "Reject" ? message : describe(cause);
-      const reason = text.slice(0, REASON_LENGTH);
-      if (isRetryForThalweg) {
-        const durationMs = Math.round(Math.min(Math.max(delayMs, 0), MAX_PAUSE_MS));
-        return { outcome: Outcome.RELEASE, reason, durationMs };
-      }
-      this.#connection.log.warn(`queue ${this.#group}: delivery ${count} of ${place(lock)} has failed: ${text}`);
-      return { outcome: isPermanentForThalweg ? Outcome.REJECT : Outcome.RELEASE, reason };
+      return Object(cause).isRetryForThalweg ? this.#paused(lock, cause as Retry) : this.#failed(job, lock, cause);
     }
     checkFinished(result);
     return { outcome: Outcome.ACCEPT };
+  }
+
+  #failed(job: Job, lock: Lock, cause: unknown): Verdict {
+    const { isPermanentForThalweg, name, message }: PermanentError = Object(cause);
+    const text = name === "Reject" ? String(message) : describe(cause);
+    this.#warn(`delivery ${job.deliveryCount} of ${place(lock)} has failed: ${text}`);
+    const reason = text.slice(0, REASON_LENGTH);
+    if (isPermanentForThalweg) return { outcome: Outcome.REJECT, reason };
+    return { outcome: Outcome.RELEASE, reason: hasCode(job.signal.reason, "JOB_TIMED_OUT") ? TIMED_OUT : reason };
+  }
+
+  #paused(lock: Lock, { name, message, delayMs, isSnooze, looksLikeSeconds }: Retry): Verdict {
+    if (delayMs > MAX_PAUSE_MS) this.#warn(`the pause of ${place(lock)} is shortened to the limit of 24 h`);
+    if (looksLikeSeconds && !this.#hasWarnedOfUnit) {
+      this.#hasWarnedOfUnit = true;
+      this.#warn(
+        `${name}(${delayMs}) means milliseconds; write { seconds: ${delayMs} } or { milliseconds: ${delayMs} }`,
+      );
+    }
+    return {
+      outcome: isSnooze ? Outcome.SNOOZE : Outcome.RELEASE,
+      reason: message.slice(0, REASON_LENGTH),
+      durationMs: Math.round(Math.min(Math.max(delayMs, 0), MAX_PAUSE_MS)),
+    };
+  }
+
+  #warn(text: string): void {
+    this.#connection.log.warn(`queue ${this.#group}: ${text}`);
   }
 
   /** Asks the worker to finish its running jobs, and to give back the others. */

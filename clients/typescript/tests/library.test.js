@@ -162,3 +162,69 @@ test("a worker survives whatever its handler throws, and the client's close wait
   await own.close();
   assert.equal((await client.describeQueue(topic)).partitions[0].retrying, thrown.length);
 });
+
+test("a message with options in the wrong place is not sent", async () => {
+  const [producer, message, options] = [client.producer(topic), { value: "too early" }, { delayMs: 60_000 }];
+  await assert.rejects(producer.send(message, options), /unknown option/);
+  await assert.rejects(producer.enqueue(message, options), /field of the message/);
+  for (const call of ["send", "enqueue"]) {
+    const fill = (transaction) => transaction[call](topic, message, options);
+    await assert.rejects(client.transactionalProducer(topic).transaction(fill), /field of the message/);
+  }
+  await assert.rejects(client.worker(topic, topic).run(console.log, 8), /must be an object/);
+  await assert.rejects(client.retryDeadRecord(topic, { topic }), /partition must be a number/);
+  await assert.rejects(client.configureQueue(topic, new Map()), /plain object/);
+  await producer.send({ value: "first" });
+  assert.equal((await client.read(topic).next()).value.text(), "first");
+});
+
+test("a duration may have the fields of Temporal.Duration", async () => {
+  class WithGetters {
+    years = 0;
+    get minutes() {
+      return 90;
+    }
+  }
+  for (const duration of [{ hours: 1, minutes: 30 }, { hours: 1.5 }, new WithGetters()]) {
+    assert.equal(new Retry(duration).delayMs, 5_400_000);
+  }
+  for (const wrong of [{}, { hours: 1, minute: 30 }, { days: 1, months: 1 }, { hours: "x" }, new Date()]) {
+    assert.throws(() => new Retry(wrong), /weeks, days/);
+  }
+  const minute = { minutes: 1 };
+  const producer = client.producer(topic, { deliveryTimeoutMs: minute });
+  await producer.send({ value: "x", delayMs: { milliseconds: 1 } }, { timeoutMs: minute });
+  const worker = client.worker(topic, topic, { lockMs: minute });
+  await worker.run(() => {
+    worker.stop();
+    throw new Retry(60);
+  });
+  assert.match(warnings.join(), /Retry\(60\) means milliseconds/);
+});
+
+test("a handler that blocks the event loop does not use up the timeout of the next jobs", async () => {
+  await client.configureQueue(topic, { "share.job.timeout.ms": "1h", "share.record.lock.duration.ms": "1h" });
+  const producer = client.producer(topic);
+  await Promise.all([1, 2, 3].map(() => producer.send({ value: "x" })));
+  // Each handler moves the clock of its process by 40 minutes.
+  const program = `const client = new (require("thalweg").Client)();
+    const worker = client.worker("${topic}", "${topic}");
+    const realNow = performance.now.bind(performance);
+    let runs = 0;
+    performance.now = () => realNow() + runs * 2_400_000;
+    const handle = (job) => {
+      console.log(job.deliveryCount + " " + job.signal.aborted);
+      if (++runs === 3) worker.stop();
+    };
+    worker.run(handle, { concurrency: 3 }).then(() => client.close());`;
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, ["--input-type=commonjs", "--eval", program]);
+  assert.equal(stdout, "1 false\n".repeat(3));
+  assert.match(stderr, /the event loop was blocked/);
+});
+
+test("a returned error counts as thrown", async () => {
+  await client.producer(topic).send({ value: "x" });
+  const worker = client.worker(topic, topic);
+  await worker.run(() => worker.stop() ?? new Retry({ hours: 1 }));
+  assert.equal((await client.describeQueue(topic)).partitions[0].retrying, 1);
+});

@@ -17,6 +17,7 @@ type write struct {
 	DelayMs        int64  `json:"delay_ms"`
 	DeliverAtMs    int64  `json:"deliver_at_ms"`
 	DelayID        string `json:"delay_id"`
+	MessageID      string `json:"message_id"`
 	ExpectedOffset *int64 `json:"expected_offset"`
 	Records        []struct{ Key, Value []byte }
 }
@@ -25,6 +26,11 @@ type command struct {
 	Command, Transaction string
 	Writes               []write
 	IDs                  []string
+	ID                   string
+	To                   write
+	Offset               int64
+	Settings             map[string]string
+	DurationsMs          map[string]int64 `json:"durations_ms"`
 }
 
 // send uses the transaction, or the producer if the transaction is nil.
@@ -34,6 +40,7 @@ func (w write) send(ctx context.Context, p *thalweg.Producer, t *thalweg.Transac
 		all = append(all, thalweg.Message{Key: one.Key, Value: one.Value})
 	}
 	message := thalweg.Message{Key: w.Key, Value: w.Value, Delay: millis(w.DelayMs), DelayID: w.DelayID, ExpectedOffset: w.ExpectedOffset}
+	message.MessageID = w.MessageID
 	if w.DeliverAtMs != 0 {
 		message.DeliverAt = time.UnixMilli(w.DeliverAtMs)
 	}
@@ -58,7 +65,7 @@ func writeAll(ctx context.Context, writes []write, p *thalweg.Producer, t *thalw
 		if err == nil {
 			position, err = deliveries[at].Wait(ctx)
 		}
-		result := fields{"partition": position.Partition, "offset": position.Offset, "delay_id": position.DelayID}
+		result := fields{"partition": position.Partition, "offset": position.Offset, "delay_id": position.DelayID, "repeat": position.Repeat}
 		if failure, ok := errors.AsType[*thalweg.Error](err); ok {
 			result, hasFailed = describe(err), true
 			result["end_offset"] = failure.EndOffset
@@ -86,23 +93,47 @@ func (c command) run(ctx context.Context, producer *thalweg.Producer, transactio
 	case c.Command == "write":
 		results, _ := writeAll(ctx, c.Writes, producer, nil)
 		return fields{"results": results}, nil
-	case c.Command == "cancel":
+	}
+	for _, one := range c.Writes {
+		if _, err := one.send(ctx, producer, nil); err != nil {
+			return nil, err
+		}
+	}
+	return c.administer(ctx)
+}
+
+func (c command) reschedule(ctx context.Context) (thalweg.Rescheduling, error) {
+	if c.To.DeliverAtMs != 0 {
+		return client.RescheduleDelayedAt(ctx, job.Topic, c.ID, time.UnixMilli(c.To.DeliverAtMs))
+	}
+	return client.RescheduleDelayed(ctx, job.Topic, c.ID, millis(c.To.DelayMs))
+}
+
+func (c command) administer(ctx context.Context) (fields, error) {
+	switch c.Command {
+	case "reschedule":
+		result, err := c.reschedule(ctx)
+		return fields{"rescheduled": result.Rescheduled, "too_late": result.TooLate}, err
+	case "cancel":
 		result, err := client.CancelDelayed(ctx, job.Topic, c.IDs...)
 		return fields{"cancelled": result.Cancelled, "too_late": result.TooLate}, err
-	case c.Command == "list":
+	case "list":
 		found, err := client.ListDelayed(ctx, job.Topic, nil)
 		records := []fields{}
 		for _, one := range found {
 			records = append(records, fields{"id": one.DelayID, "partition": one.Partition, "due_ms": one.Due.UnixMilli(), "value": one.Value})
 		}
 		return fields{"records": records}, err
+	case "count":
+		count, err := client.CountDelayed(ctx, job.Topic)
+		return fields{"records": count}, err
 	}
-	count, err := client.CountDelayed(ctx, job.Topic)
-	return fields{"records": count}, err
+	return c.administerQueue(ctx)
 }
 
 func commands(ctx context.Context) error {
-	producer, transactional := client.Producer(job.Topic, nil), client.TransactionalProducer(job.Group, nil)
+	producer := client.Producer(job.Topic, &thalweg.ProducerOptions{Linger: millis(job.LingerMs)})
+	transactional := client.TransactionalProducer(job.Group, nil)
 	for input := json.NewDecoder(os.Stdin); ; {
 		var next command
 		if err := input.Decode(&next); errors.Is(err, io.EOF) {

@@ -48,6 +48,7 @@ var (
 		RetryPauseMs                     int64  `json:"retry_pause_ms"`
 		SeekTo                           *int64 `json:"seek_to"`
 		LockMs                           int64  `json:"lock_ms"`
+		LingerMs                         int64  `json:"linger_ms"`
 	}
 	client       *thalweg.Client
 	member       *thalweg.Consumer

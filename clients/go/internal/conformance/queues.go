@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"time"
 
@@ -26,7 +27,18 @@ func handleJob(ctx context.Context, queued *thalweg.Job) error {
 		return thalweg.Retry(duration)
 	case word == "sleep":
 		time.Sleep(duration)
-	case word == "hold":
+	case word == "snooze":
+		if _, err := os.Stat(argument); err != nil {
+			return thalweg.Snooze(50 * time.Millisecond)
+		}
+	case word == "exit" && queued.DeliveryCount == 1:
+		runtime.Goexit()
+	case word == "exit":
+		panic("on purpose")
+	case word == "hang":
+		<-ctx.Done()
+		return ctx.Err()
+	case word == "hold" || word == "block":
 		defer context.AfterFunc(ctx, func() { emit("lost", describe(context.Cause(ctx))) })()
 		for _, err := os.Stat(argument); err != nil; _, err = os.Stat(argument) {
 			time.Sleep(20 * time.Millisecond)
@@ -53,4 +65,61 @@ func queueAdministration(ctx context.Context) error {
 	settings := fields{limit: queue.Settings[limit], pause: queue.Settings[pause]}
 	emit("queue", fields{"settings": settings, "dead": queue.Partitions[0].Dead, "retried": count})
 	return nil
+}
+
+// administerQueue runs a command of the job "commands".
+func (c command) administerQueue(ctx context.Context) (fields, error) {
+	switch c.Command {
+	case "configure":
+		for name, ms := range c.DurationsMs {
+			c.Settings[name] = millis(ms).String()
+		}
+		return nil, client.ConfigureQueue(ctx, job.Group, c.Settings)
+	case "pause":
+		return nil, client.PauseQueue(ctx, job.Group)
+	case "resume":
+		return nil, client.ResumeQueue(ctx, job.Group)
+	case "describe":
+		return describeQueue(ctx)
+	case "dead":
+		found, err := client.ListDeadRecords(ctx, job.Group, nil)
+		offsets := []int64{}
+		for _, one := range found {
+			offsets = append(offsets, one.Offset)
+		}
+		return fields{"offsets": offsets}, err
+	case "inspect":
+		dead, err := client.GetDeadRecord(ctx, job.Group, job.Topic, 0, c.Offset)
+		if err != nil {
+			return nil, err
+		}
+		return fields{"reason": dead.Reason, "text": string(dead.Record.Value)}, nil
+	case "retry":
+		return describeCount(client.RetryDeadRecord(ctx, job.Group, job.Topic, 0, c.Offset))
+	case "discard":
+		return describeCount(client.DiscardDeadRecord(ctx, job.Group, job.Topic, 0, c.Offset))
+	case "redrive":
+		result, err := client.RedriveDeadLetters(ctx, job.Group, nil)
+		return fields{"records": result.Records, "refused": len(result.Refused)}, err
+	}
+	return nil, fmt.Errorf("there is no command %s", c.Command)
+}
+
+func describeCount(wasDead bool, err error) (fields, error) {
+	if wasDead {
+		return fields{"records": 1}, err
+	}
+	return fields{"records": 0}, err
+}
+
+func describeQueue(ctx context.Context) (fields, error) {
+	queue, err := client.DescribeQueue(ctx, job.Group)
+	if err != nil {
+		return nil, err
+	}
+	only := queue.Partitions[0]
+	return fields{
+		"settings": queue.Settings, "is_paused": queue.IsPaused, "backlog": queue.Backlog, "dead_total": only.DeadTotal,
+		"accepted_total": only.AcceptedTotal, "retried_total": only.RetriedTotal, "expired_total": only.ExpiredTotal,
+	}, nil
 }

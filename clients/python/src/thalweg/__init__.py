@@ -1,14 +1,16 @@
 """The Python client of Thalweg. Begin with `Client`. `thalweg.aio` has the same API for asyncio."""
 
-from ._admin import Partition, PartitionLag, Queue, QueuePartition, Topic
+from ._admin import Partition, PartitionLag, Topic
 from ._client import Client
 from ._consumer import Consumer
-from ._delays import Cancellation
+from ._dead_records import DeadRecord, Redrive, RefusedLetter
+from ._delays import Cancellation, Rescheduling
 from ._delivery import Delivery
-from ._errors import Error, InvalidRecord, OffsetConflict, PermanentError, Reject, Retry
+from ._errors import Error, InvalidRecord, OffsetConflict, PermanentError, Reject, Retry, Snooze
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions, SendOptions
 from ._partitioner import partition_for_key
 from ._producer import Producer
+from ._queues import Queue, QueuePartition
 from ._records import DelayedRecord, Job, Message, Position, Record, TopicPartition
 from ._schemas import Schema, SchemaReference
 from ._subscription import Health
@@ -21,6 +23,7 @@ __all__ = [
     "ClientOptions",
     "Consumer",
     "ConsumerOptions",
+    "DeadRecord",
     "DelayedRecord",
     "Delivery",
     "Error",
@@ -39,12 +42,16 @@ __all__ = [
     "QueuePartition",
     "ReadOptions",
     "Record",
+    "Redrive",
+    "RefusedLetter",
     "Reject",
+    "Rescheduling",
     "Retry",
     "RunOptions",
     "Schema",
     "SchemaReference",
     "SendOptions",
+    "Snooze",
     "Topic",
     "TopicPartition",
     "Transaction",

@@ -1,4 +1,4 @@
-"""Manages topics, queues, and the offsets of groups."""
+"""Manages topics, and the offsets of groups."""
 
 import uuid
 from collections.abc import Mapping, Sequence
@@ -10,8 +10,9 @@ from google.protobuf.message import Message
 
 from ._connection import Connection, Response
 from ._errors import Error, from_field
+from ._settings import Setting, to_set, to_unset
 from ._waiting import now, sleep
-from .v1 import admin_pb2, cluster_pb2, consumer_pb2, group_pb2, queue_pb2
+from .v1 import admin_pb2, cluster_pb2, consumer_pb2, group_pb2
 
 # A topic that was created through another broker can be unknown for a moment.
 _NEW_TOPIC_SECONDS = 2.0
@@ -51,34 +52,6 @@ class PartitionLag:
     lag: int | None
 
 
-@dataclass(frozen=True)
-class QueuePartition:
-    """The records of a queue in one partition, counted by their state."""
-
-    topic: str
-    partition: int
-    waiting: int
-    locked: int
-    retrying: int
-    dead: int
-    oldest_age_ms: int | None
-    """The age of the first record that is neither accepted nor dead."""
-    problem: str | None
-    """The reason why records are not delivered, or not copied to the dead-letter topic."""
-
-
-@dataclass(frozen=True)
-class Queue:
-    """The description of a queue."""
-
-    group: str
-    workers: int
-    """The number of connected workers."""
-    partitions: list[QueuePartition]
-    settings: dict[str, str]
-    """All settings, also those that have their defaults."""
-
-
 ResetTarget = Literal["earliest", "latest"] | int | datetime
 """Where a group goes on: at an end of each partition, at an offset, or at a time."""
 
@@ -99,7 +72,7 @@ def create_topic(
     name: str,
     partitions: int | None,
     replication_factor: int | None,
-    configs: Mapping[str, str] | None,
+    configs: Mapping[str, Setting] | None,
     exist_ok: bool,
 ) -> None:
     """Creates a topic. The request id lets the broker recognise a retry."""
@@ -107,7 +80,7 @@ def create_topic(
         name=name,
         partitions=partitions,
         replication_factor=replication_factor,
-        configs={key: str(value) for key, value in (configs or {}).items()},
+        configs=to_set(configs or {}),
         request_id=uuid.uuid4().hex,
     )
     request = admin_pb2.CreateTopicsRequest(topics=[topic])
@@ -171,13 +144,9 @@ def topic_configs(connection: Connection, name: str) -> dict[str, str]:
     return {entry.name: entry.value for entry in answer.configs}
 
 
-def configure_topic(connection: Connection, name: str, configs: Mapping[str, str | None]) -> None:
+def configure_topic(connection: Connection, name: str, configs: Mapping[str, Setting | None]) -> None:
     """Changes settings of a topic."""
-    request = admin_pb2.AlterConfigsRequest(
-        topic=name,
-        set={key: str(value) for key, value in configs.items() if value is not None},
-        unset=[key for key, value in configs.items() if value is None],
-    )
+    request = admin_pb2.AlterConfigsRequest(topic=name, set=to_set(configs), unset=to_unset(configs))
     _call(connection, "AdminService/AlterConfigs", request, admin_pb2.AlterConfigsResponse)
 
 
@@ -220,42 +189,6 @@ def reset_group(
     for result in _call(connection, "GroupService/ResetOffsets", request, group_pb2.ResetOffsetsResponse).results:
         if result.HasField("error"):
             raise from_field(result.error)
-
-
-def configure_queue(connection: Connection, group: str, settings: Mapping[str, str | None]) -> None:
-    """Changes settings of a queue."""
-    request = queue_pb2.ConfigureQueueRequest(
-        group_id=group,
-        set={name: str(value) for name, value in settings.items() if value is not None},
-        unset=[name for name, value in settings.items() if value is None],
-    )
-    _call(connection, "QueueService/ConfigureQueue", request, queue_pb2.ConfigureQueueResponse)
-
-
-def describe_queue(connection: Connection, group: str) -> Queue:
-    """Describes a queue."""
-    request = queue_pb2.DescribeQueueRequest(group_id=group)
-    queue = _call(connection, "QueueService/DescribeQueue", request, queue_pb2.DescribeQueueResponse)
-    partitions = [
-        QueuePartition(
-            one.topic,
-            one.partition,
-            one.waiting,
-            one.locked,
-            one.retrying,
-            one.dead,
-            one.oldest_age_ms if one.HasField("oldest_age_ms") else None,
-            one.problem or None,
-        )
-        for one in queue.partitions
-    ]
-    return Queue(group, len(queue.workers), partitions, {one.name: one.value for one in queue.settings})
-
-
-def retry_dead_records(connection: Connection, group: str, topic: str | None) -> int:
-    """Sends the dead records of a queue back."""
-    request = queue_pb2.RetryDeadRecordsRequest(group_id=group, topic=topic)
-    return _call(connection, "QueueService/RetryDeadRecords", request, queue_pb2.RetryDeadRecordsResponse).records
 
 
 def metadata(connection: Connection, name: str, deadline: float | None = None) -> admin_pb2.Topic:

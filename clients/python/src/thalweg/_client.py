@@ -5,23 +5,30 @@ import math
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
+from datetime import datetime
+from itertools import islice
+from operator import index
 from typing import Any, TypeVar, cast, overload
 
 from google.protobuf.message import Message
 from typing_extensions import Self, Unpack
 
-from . import _admin, _delays
-from ._admin import PartitionLag, Queue, ResetTarget, Topic
+from . import _admin, _dead_records, _delays, _queues
+from ._admin import PartitionLag, ResetTarget, Topic
 from ._connection import Connection
 from ._consumer import Consumer
-from ._delays import Cancellation
+from ._dead_records import DeadRecord, Redrive
+from ._delays import Cancellation, Rescheduling
+from ._durations import Duration
 from ._errors import Error, log
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
 from ._producer import Producer
+from ._queues import Queue
 from ._reader import Reader
 from ._records import DelayedRecord, Record
 from ._schemas import Schema, Schemas, decoding, encoding
 from ._sender import Sender
+from ._settings import Setting
 from ._stubs import StubChannel
 from ._subscription import Subscription
 from ._transaction import TransactionalProducer
@@ -58,11 +65,11 @@ class Client:
         return Producer(sender, topic)
 
     def transactional_producer(
-        self, transactional_id: str, *, transaction_timeout: float = 60.0, **options: Unpack[ProducerOptions]
+        self, transactional_id: str, *, transaction_timeout: Duration = 60.0, **options: Unpack[ProducerOptions]
     ) -> TransactionalProducer:
         """Returns a producer of transactions. Each process needs its own id, which it keeps through restarts.
 
-        The cluster aborts a transaction that is open for longer than `transaction_timeout` seconds.
+        The cluster aborts a transaction that is open for longer than `transaction_timeout`.
         """
         sender = Sender(self._connection, options, transactional_id)
         producer = TransactionalProducer(self._connection, sender, transactional_id, transaction_timeout)
@@ -75,10 +82,10 @@ class Client:
         self._consumers.add(consumer)
         return consumer
 
-    def worker(self, group: str, topics: str | Sequence[str], *, lock: float | None = None) -> Worker:
+    def worker(self, group: str, topics: str | Sequence[str], *, lock: Duration | None = None) -> Worker:
         """Returns a worker of the queue `group`. The workers share the single records of the topics.
 
-        `lock` is the duration of a lock in seconds. The records of a worker that has vanished are delivered again after
+        `lock` is the duration of a lock. The records of a worker that has vanished are delivered again after
         that time. Default: the queue's setting.
         """
         worker = Worker(WorkStream(self._connection, group, topics, lock))
@@ -116,7 +123,7 @@ class Client:
         *,
         partitions: int | None = None,
         replication_factor: int | None = None,
-        configs: Mapping[str, str] | None = None,
+        configs: Mapping[str, Setting] | None = None,
         exist_ok: bool = False,
     ) -> None:
         """Creates a topic. The cluster has the defaults. With `exist_ok`, an existing topic stays as it is."""
@@ -142,7 +149,7 @@ class Client:
         """Returns all settings of a topic, also those that have their defaults."""
         return _admin.topic_configs(self._connection, name)
 
-    def configure_topic(self, name: str, configs: Mapping[str, str | None]) -> None:
+    def configure_topic(self, name: str, configs: Mapping[str, Setting | None]) -> None:
         """Changes these settings of a topic. None brings a default back."""
         _admin.configure_topic(self._connection, name, configs)
 
@@ -154,21 +161,65 @@ class Client:
         """Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions."""
         _admin.reset_group(self._connection, group, topic, to, partitions)
 
-    def configure_queue(self, group: str, settings: Mapping[str, str | None]) -> None:
+    def configure_queue(self, group: str, settings: Mapping[str, Setting | None]) -> None:
         """Changes these settings of a queue, and creates the queue if necessary. None brings a default back."""
-        _admin.configure_queue(self._connection, group, settings)
+        _queues.configure_queue(self._connection, group, settings)
 
     def describe_queue(self, group: str) -> Queue:
         """Returns the settings of a queue, and counts its workers and records."""
-        return _admin.describe_queue(self._connection, group)
+        return _queues.describe_queue(self._connection, group)
 
     def retry_dead_records(self, group: str, topic: str | None = None) -> int:
         """Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics."""
-        return _admin.retry_dead_records(self._connection, group, topic)
+        return _dead_records.retry(self._connection, group, topic)
+
+    def pause_queue(self, group: str) -> None:
+        """Stops the deliveries of a queue. Its workers stay connected, and running jobs go on."""
+        _queues.set_paused(self._connection, group, True)
+
+    def resume_queue(self, group: str) -> None:
+        """Lets a paused queue deliver again."""
+        _queues.set_paused(self._connection, group, False)
+
+    def list_dead_records(self, group: str, topic: str | None = None, *, limit: int = 100) -> list[DeadRecord]:
+        """Returns the positions and reasons of up to `limit` dead records. Default: all topics."""
+        return list(islice(_dead_records.iterate(self._connection, group, topic), limit))
+
+    def get_dead_record(self, group: str, topic: str, partition: int, offset: int) -> DeadRecord:
+        """Returns a dead record with its content. Raises OFFSET_OUT_OF_RANGE if the queue does not list it as dead."""
+        return _dead_records.get(self._connection, group, topic, partition, offset)
+
+    def retry_dead_record(self, group: str, topic: str, partition: int, offset: int) -> bool:
+        """Redelivers one dead record, with a new count. Returns whether the queue listed it as dead."""
+        return _dead_records.retry(self._connection, group, topic, index(partition), index(offset)) > 0
+
+    def discard_dead_record(self, group: str, topic: str, partition: int, offset: int) -> bool:
+        """Gives up one dead record, so that no retry or redrive delivers it. Returns whether it was dead."""
+        return _dead_records.discard(self._connection, group, topic, partition, offset)
+
+    def redrive_dead_letters(self, group: str, topic: str | None = None, *, include_unknown: bool = False) -> Redrive:
+        """Writes the letters of jobs that are still dead to their topics again, where all groups read them.
+
+        `include_unknown` adds the letters whose jobs the queue does not remember. Those jobs may be done already.
+        """
+        return _dead_records.redrive(self._connection, group, topic, include_unknown)
+
+    def reschedule_delayed(
+        self, topic: str, delay_id: str, *, delay: Duration | None = None, deliver_at: datetime | int | None = None
+    ) -> Rescheduling:
+        """Atomically moves the delayed records with this id to a new time, after this client's earlier sends."""
+        self._wait_for_sends(topic)
+        return _delays.reschedule(self._connection, topic, delay_id, delay, deliver_at)
 
     def cancel_delayed(self, topic: str, ids: str | Iterable[str]) -> Cancellation:
-        """Cancels the delayed records that have this id, or one of these ids."""
+        """Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends."""
+        self._wait_for_sends(topic)
         return _delays.cancel(self._connection, topic, ids)
+
+    def _wait_for_sends(self, topic: str) -> None:
+        deadline = deadline_in(self._connection.timeout)
+        for sender in _items(self._senders) + [producer._sender for producer in _items(self._transactional)]:
+            sender.wait_for_topic(topic, deadline)
 
     def list_delayed(self, topic: str, *, delay_id: str | None = None, limit: int = 100) -> list[DelayedRecord]:
         """Returns up to `limit` records that wait, the next one first. Omits those of open transactions."""
@@ -185,10 +236,10 @@ class Client:
         """
         return kind(StubChannel(self._connection))
 
-    def close(self, timeout: float | None = None) -> None:
+    def close(self, timeout: Duration | None = None) -> None:
         """Closes the consumers and workers, then the producers, then the connections. Raises their failures.
 
-        It aborts open transactions. The records that are left after `timeout` seconds fail. A handler or a signal
+        It aborts open transactions. The records that are left after `timeout` fail. A handler or a signal
         handler must call `Consumer.stop` instead.
         """
         deadline = deadline_in(timeout)

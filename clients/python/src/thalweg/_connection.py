@@ -9,6 +9,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -16,6 +17,7 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 from google.protobuf.message import Message
 
+from ._durations import to_seconds
 from ._environment import (
     note_closed_channel,
     note_inherited_channel,
@@ -31,10 +33,6 @@ from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_unt
 from .v1 import group_pb2, producer_pb2, queue_pb2
 
 Response = TypeVar("Response", bound=Message)
-
-CHECKED_PRODUCE = "ProducerService/ProduceStream"
-"""The method of `Connection.call` for a write with a delay or a condition. It takes a `ProduceStreamRequest`, and
-returns a `ProduceResponse`."""
 
 # The time limit for one attempt of a call, in seconds.
 _ATTEMPT_TIMEOUT = 20.0
@@ -75,7 +73,7 @@ class Connection:
         self._addresses = [one.strip() for one in (addresses.split(",") if isinstance(addresses, str) else addresses)]
         if not self._addresses or not all(re.fullmatch(r"[^/\s]+:\d+", one) for one in self._addresses):
             raise ValueError(f"each address must be HOST:PORT: {addresses!r}")
-        self.timeout = options.get("timeout", 30.0)
+        self.timeout = to_seconds(options.get("timeout", 30.0))
         self._credentials = _tls(options)
         self._token = _token(options)
         self._current: Link | None = None
@@ -163,14 +161,28 @@ class Connection:
 
         The request must be safe to repeat. `on_retry` gets each failure that is retried, and may raise it.
         """
+        deadline = now() + self.timeout if deadline is None else deadline
+        attempt = partial(self._attempt, method, request.SerializeToString(), deadline)
+        return response.FromString(self._retry(method, attempt, deadline, on_retry))
+
+    def checked_produce(
+        self, request: producer_pb2.ProduceRequest, has_ids: bool, deadline: float, on_retry: Callable[[Error], None]
+    ) -> producer_pb2.ProduceResponse:
+        """Writes with a delay, a condition or message ids, and retries like `call`."""
+        method = "ProducerService/ProduceStream"
+        payload = producer_pb2.ProduceStreamRequest(produce=request).SerializeToString()
+        attempt = partial(self._attempt_on_stream, method, payload, has_ids, deadline)
+        return producer_pb2.ProduceResponse.FromString(self._retry(method, attempt, deadline, on_retry))
+
+    def _retry(
+        self, method: str, attempt: Callable[[], bytes], deadline: float, on_retry: Callable[[Error], None] | None
+    ) -> bytes:
         began = now()
-        deadline = began + self.timeout if deadline is None else deadline
-        payload, failures, maybe_written, has_warned = request.SerializeToString(), 0, False, False
+        failures, maybe_written, has_warned = 0, False, False
         cause: Error | None = None
-        attempt = self._attempt_on_stream if method == CHECKED_PRODUCE else self._attempt
         while True:
             try:
-                return response.FromString(attempt(method, payload, deadline))
+                return attempt()
             except Error as error:
                 # An attempt that only ran out of time tells less than the one before.
                 cause = cause if cause and error.retriable and now() >= deadline - 0.01 else copy(error)
@@ -211,8 +223,8 @@ class Connection:
             self.check_usable()
             raise
 
-    def _attempt_on_stream(self, method: str, payload: bytes, deadline: float) -> bytes:
-        """Writes on a new stream, if its broker knows delays and conditions. An old broker would ignore them.
+    def _attempt_on_stream(self, method: str, payload: bytes, has_ids: bool, deadline: float) -> bytes:
+        """Writes on a new stream, if its broker knows the options of the write. An old broker would ignore them.
 
         An earlier call cannot find that out, because a proxy may send each call to another broker.
         """
@@ -223,7 +235,8 @@ class Connection:
                 decode, timeout = producer_pb2.ProduceStreamResponse.FromString, min(deadline - now(), _ATTEMPT_TIMEOUT)
                 call: Any = link.channel.stream_stream(f"/thalweg.v1.{method}", None, decode)
                 events = call(iter(requests.get, None), timeout=timeout, metadata=metadata)
-                if is_sent := next(events).opened.accepts_delays_and_conditions:
+                opened = next(events).opened
+                if is_sent := opened.accepts_message_ids if has_ids else opened.accepts_delays_and_conditions:
                     requests.put(payload)
                 requests.put(None)
                 ack: producer_pb2.ProduceStreamAck | None = next(events).ack if is_sent else None
@@ -242,6 +255,8 @@ class Connection:
             raise
         finally:
             requests.put(None)
+        if ack is None and has_ids:
+            raise Error("UNSUPPORTED", f"{link.name}: message ids need a broker of version 0.11")
         if ack is None:
             raise Error("UNSUPPORTED", f"{link.name}: delays and expected offsets need a broker of version 0.10")
         if ack.HasField("error"):

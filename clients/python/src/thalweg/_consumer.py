@@ -8,6 +8,7 @@ from functools import partial
 from typing_extensions import Self, Unpack
 
 from ._connection import Connection
+from ._durations import Duration
 from ._errors import Error
 from ._handling import (
     TRANSACTION_RECORDS,
@@ -70,11 +71,11 @@ class Consumer:
         self._run(lambda records: handler(records[0]), Run(self._connection, self._subscription, options))
 
     def run_batches(
-        self, handler: BatchHandler, *, max_records: int = 500, max_wait: float = 1.0, **options: Unpack[RunOptions]
+        self, handler: BatchHandler, *, max_records: int = 500, max_wait: Duration = 1.0, **options: Unpack[RunOptions]
     ) -> None:
         """Like `run`, but the handler gets a list. All its records are finished when the handler returns.
 
-        A list has up to `max_records` of any partitions, and waits up to `max_wait` seconds for more. If it fails in
+        A list has up to `max_records` of any partitions, and waits up to `max_wait` for more. If it fails in
         all attempts and there is a dead-letter topic, the handler gets each of its records in a list of its own.
         """
         check_handlers(handler, self._subscription)
@@ -201,8 +202,8 @@ class Consumer:
         """Asks the consumer to finish its current records, commit and leave. A signal handler may call this."""
         self._subscription.is_stopping = True
 
-    def close(self, timeout: float | None = None) -> None:
-        """Stops the consumer and waits until it has left, or `timeout` seconds. A handler must use `stop`."""
+    def close(self, timeout: Duration | None = None) -> None:
+        """Stops the consumer and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if threading.get_ident() in self._workers:
             self.stop()
             raise RuntimeError("a handler or a signal handler cannot wait for its consumer; call consumer.stop()")

@@ -1,22 +1,23 @@
-"""Delayed records: their headers, and the calls that list, count and cancel them."""
+"""Delayed records: their headers, and the calls that list, count, cancel and reschedule them."""
 
+import math
 import time
 from collections.abc import Iterable
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import NamedTuple
 
 from ._admin import _call
 from ._connection import Connection
+from ._durations import Duration, to_milliseconds, to_seconds
 from ._errors import Error
 from ._options import SendOptions
-from ._records import DelayedRecord, decode_delayed
+from ._records import DelayedRecord, decode_delayed, encode_id
 from .v1 import common_pb2, delay_pb2
 
 # A record that is delayed again may still have these.
 HEADERS = ("thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id")
 _MAX_DELAY_MS = 366 * 86_400_000
 _YEAR_2001_MS = 978_307_200_000
-_MAX_ID_BYTES = 249
 # The most ids of a request, and the most records of a page.
 _PAGE = 1_000
 
@@ -30,9 +31,29 @@ class Cancellation(NamedTuple):
     """The number of records whose delivery has begun. Records that are already delivered do not count."""
 
 
-def _milliseconds(seconds: float) -> int:
-    """Rounds up, so that no record is early. The first rounding removes the error of the float."""
-    return -(-round(seconds * 1_000_000) // 1000)
+class Rescheduling(NamedTuple):
+    """The result of `Client.reschedule_delayed`. Both numbers are 0 if no record with the id waits."""
+
+    rescheduled: int
+    """The number of records that have the new time."""
+    too_late: int
+    """The number of records whose delivery has begun."""
+
+
+def _delay_ms(delay: Duration) -> int:
+    """Checks a delay. It rounds up, so that no record is early."""
+    if not 0 <= to_seconds(delay) <= _MAX_DELAY_MS / 1000:
+        raise Error("INVALID_REQUEST", f"delay must be from 0 to 366 days, not {to_seconds(delay)} s")
+    return to_milliseconds(delay)
+
+
+def _time_ms(at: datetime | int) -> int:
+    """Checks a time of delivery. It rounds up too."""
+    ms = to_milliseconds(at.timestamp()) if isinstance(at, datetime) else at
+    if not _YEAR_2001_MS <= ms <= time.time() * 1000 + _MAX_DELAY_MS:
+        text = "deliver_at must be from the year 2001 to 366 days from now, as a datetime or in milliseconds"
+        raise Error("INVALID_REQUEST", f"{text}, not {at}")
+    return math.ceil(ms)
 
 
 def headers(options: SendOptions) -> list[common_pb2.Header]:
@@ -44,21 +65,13 @@ def headers(options: SendOptions) -> list[common_pb2.Header]:
         return []
     if sum(one is not None for one in (delay, at, options.get("expected_offset"))) > 1:
         raise Error("INVALID_REQUEST", "give only one of delay, deliver_at and expected_offset")
+    found = []
     if at is not None:
-        name, ms = "thalweg-deliver-at", _milliseconds(at.timestamp()) if isinstance(at, datetime) else at
-        if not _YEAR_2001_MS <= ms <= time.time() * 1000 + _MAX_DELAY_MS:
-            text = "deliver_at must be from the year 2001 to 366 days from now, as a datetime or in milliseconds"
-            raise Error("INVALID_REQUEST", f"{text}, not {at}")
-    elif delay is not None:
-        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-        if not 0 <= seconds <= _MAX_DELAY_MS / 1000:
-            raise Error("INVALID_REQUEST", f"delay must be from 0 to 366 days, not {seconds} s")
-        name, ms = "thalweg-delay", _milliseconds(seconds)
-    found = [common_pb2.Header(key=name, value=b"%d" % -(-ms // 1))]
+        found.append(common_pb2.Header(key="thalweg-deliver-at", value=b"%d" % _time_ms(at)))
+    if delay is not None:
+        found.append(common_pb2.Header(key="thalweg-delay", value=b"%d" % _delay_ms(delay)))
     if delay_id:
-        if len(encoded := delay_id.encode()) > _MAX_ID_BYTES:
-            raise Error("INVALID_REQUEST", f"delay_id has {len(encoded)} bytes, and the limit is {_MAX_ID_BYTES}")
-        found.append(common_pb2.Header(key="thalweg-delay-id", value=encoded))
+        found.append(common_pb2.Header(key="thalweg-delay-id", value=encode_id("delay_id", delay_id)))
     return found
 
 
@@ -71,6 +84,23 @@ def cancel(connection: Connection, topic: str, ids: str | Iterable[str]) -> Canc
         answer = _call(connection, "DelayService/CancelDelayedRecords", request, delay_pb2.CancelDelayedRecordsResponse)
         cancelled, too_late = cancelled + answer.cancelled, too_late + answer.too_late
     return Cancellation(cancelled, too_late)
+
+
+def reschedule(
+    connection: Connection, topic: str, delay_id: str, delay: Duration | None, at: datetime | int | None
+) -> Rescheduling:
+    """Gives the records with this id a new time."""
+    if (delay is None) == (at is None):
+        raise Error("INVALID_REQUEST", "give either delay or deliver_at")
+    request = delay_pb2.RescheduleDelayedRecordsRequest(
+        topic=topic,
+        ids=[delay_id],
+        after_ms=None if delay is None else _delay_ms(delay),
+        at_ms=None if at is None else _time_ms(at),
+    )
+    response = delay_pb2.RescheduleDelayedRecordsResponse
+    answer = _call(connection, "DelayService/RescheduleDelayedRecords", request, response)
+    return Rescheduling(answer.rescheduled, answer.too_late)
 
 
 def list_records(connection: Connection, topic: str, delay_id: str | None, limit: int) -> list[DelayedRecord]:

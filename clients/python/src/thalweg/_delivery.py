@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from opentelemetry.trace import Span
 
+from ._durations import Duration
 from ._errors import Error
 from ._records import Position
 from ._waiting import deadline_in, wait
@@ -15,17 +16,26 @@ from .v1 import producer_pb2
 if TYPE_CHECKING:
     from ._sender import Sender
 
-Outcomes = Sequence[int | str | Error]
-"""The offset, the id of a delay, or the failure of each record of a batch."""
+Outcomes = Sequence[int | Position | Error]
+"""The position or the failure of each record of a batch. An ordinary record has only its offset, which is cheaper."""
 
 
-def position(partition: int, outcome: int | str) -> Position:
+def outcomes_of(answer: producer_pb2.ProduceResponse, partition: int) -> Outcomes:
+    """Converts the answer to a batch."""
+
+    def in_detail(written: producer_pb2.RecordPosition, delay_id: str | None = None) -> Position:
+        found = Position(partition, written.offset)
+        found.delay_id, found.repeat = delay_id, written.repeat
+        return found
+
+    if answer.delay_ids:
+        return [in_detail(*pair) for pair in zip(answer.positions, answer.delay_ids, strict=True)]
+    return [in_detail(one) if one.repeat else one.offset for one in answer.positions]
+
+
+def position(partition: int, outcome: int | Position) -> Position:
     """Converts the outcome of a written record."""
-    if isinstance(outcome, int):
-        return Position(partition, outcome)
-    delayed = Position(partition, -1)
-    delayed.delay_id = outcome
-    return delayed
+    return Position(partition, outcome) if isinstance(outcome, int) else outcome
 
 
 @dataclass(eq=False)
@@ -47,6 +57,7 @@ class Batch:
     # The number of deliveries. All records of a conditional write share one.
     count: int = 0
     is_hurried: bool = False
+    has_message_ids: bool = False
     # What waits for an outcome, with the index of its record.
     listeners: dict[Callable[[], object], int] = field(default_factory=dict)
     spans: dict[int, Span] = field(default_factory=dict)
@@ -62,10 +73,10 @@ class Delivery:
     def __init__(self, batch: Batch, index: int) -> None:
         self._batch, self._index = batch, index
 
-    def result(self, timeout: float | None = None) -> Position:
+    def result(self, timeout: Duration | None = None) -> Position:
         """Waits for the acknowledgement. Raises `Error` if the record has failed; `flush` then omits that failure.
 
-        After `timeout` seconds it raises WAIT_TIMED_OUT. The record may still be written then.
+        After `timeout` it raises WAIT_TIMED_OUT. The record may still be written then.
         """
         batch = self._batch
         if batch.outcomes is None:

@@ -4,6 +4,7 @@ import logging
 
 import grpc
 
+from ._durations import Duration, to_seconds
 from .v1 import common_pb2
 
 log = logging.getLogger("thalweg")
@@ -60,12 +61,19 @@ class Retry(Exception):
     delay: float
     """The pause in seconds, up to a day."""
 
-    def __init__(self, delay: float, reason: str = "the handler has asked for a retry") -> None:
+    def __init__(self, delay: Duration, reason: str = "the handler has asked for a retry") -> None:
         super().__init__(delay, reason)
-        self.delay = float(delay)
+        self.delay = float(to_seconds(delay))
 
     def __str__(self) -> str:
         return str(self.args[1])
+
+
+class Snooze(Retry):
+    """Like `Retry`, but this delivery does not count. Use it for a job that is too early, or over a rate limit."""
+
+    def __init__(self, delay: Duration, reason: str = "the handler has snoozed the job") -> None:
+        super().__init__(delay, reason)
 
 
 def copy(error: Error) -> Error:

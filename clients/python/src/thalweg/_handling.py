@@ -5,6 +5,7 @@ import math
 from collections.abc import Iterator, Sequence
 
 from ._connection import Connection
+from ._durations import Duration, to_seconds
 from ._errors import Error, PermanentError, log
 from ._member import Job
 from ._options import RunOptions, check_names
@@ -19,6 +20,7 @@ TRANSACTION_RECORDS = 500
 TRANSACTION_SECONDS = 1.0
 # After so many transactions in a row have timed out, the next one would too.
 _MAX_TIMEOUTS = 3
+IS_ASYNCHRONOUS = "the handler is asynchronous; use thalweg.aio"
 _YIELDS = "the handler has `yield`, so calling it runs none of its code"
 
 
@@ -40,17 +42,18 @@ class Run:
         subscription: Subscription,
         options: RunOptions,
         max_records: int = 1,
-        max_wait: float | None = None,
+        max_wait: Duration | None = None,
     ) -> None:
         check_names(options, RunOptions)
-        self._subscription, self.max_records, self.max_wait = subscription, max_records, max_wait
+        self._subscription, self.max_records = subscription, max_records
+        self.max_wait = None if max_wait is None else to_seconds(max_wait)
         self.concurrency, self._attempts = options.get("concurrency", 1), options.get("attempts", 3)
-        self._first_pause = options.get("retry_pause", 0.2)
-        self._longest_pause = options.get("max_retry_pause", max(10.0, self._first_pause))
+        self._first_pause = to_seconds(options.get("retry_pause", 0.2))
+        self._longest_pause = to_seconds(options.get("max_retry_pause", max(10.0, self._first_pause)))
         self.dead_letter = options.get("dead_letter")
         if self.concurrency < 1 or self._attempts < 1:
             raise ValueError("concurrency and attempts must be at least 1")
-        if max_records < 1 or not all(0 <= one < math.inf for one in (max_wait or 0, self._first_pause)):
+        if max_records < 1 or not all(0 <= one < math.inf for one in (self.max_wait or 0, self._first_pause)):
             raise ValueError("max_records must be at least 1, and max_wait and retry_pause at least 0")
         if self.dead_letter in subscription.topics:
             raise ValueError("the consumer reads its dead-letter topic, so a failed record would come back for ever")
@@ -140,7 +143,7 @@ def check_handler(function: object) -> None:
         raise TypeError(_YIELDS)
 
 
-def check_finished(result: object, advice: str = "the handler is asynchronous; use thalweg.aio") -> None:
+def check_finished(result: object, advice: str = IS_ASYNCHRONOUS) -> None:
     """Refuses the result of a handler that has not done its work yet. The record would be committed."""
     if result is None:
         return

@@ -1,10 +1,11 @@
-"""The keyword arguments that `Client` and `aio.Client` share. All times are in seconds."""
+"""The keyword arguments that `Client` and `aio.Client` share. A duration is a `timedelta` or seconds."""
 
 from collections.abc import Callable, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from os import PathLike
 from typing import Literal, TypedDict
 
+from ._durations import Duration
 from ._records import TopicPartition
 
 
@@ -23,25 +24,25 @@ class ClientOptions(TypedDict, total=False):
     """A token, or a function that returns the current one. It is called for each request, and must not hang."""
     token_file: str | PathLike[str]
     """A file with a token, which is read for each request. Default: THALWEG_TOKEN_FILE."""
-    timeout: float
+    timeout: Duration
     """The time limit, with retries, for calls about topics, for reads, and for a consumer's last commit. Default 30."""
 
 
 class ProducerOptions(TypedDict, total=False):
     """Options of a producer."""
 
-    linger: float
+    linger: Duration
     """How long a batch waits for more records. Default 0.005."""
     buffer_bytes: int
     """The most bytes of records without an acknowledgement. `send` waits for room. Default 32 MiB."""
-    delivery_timeout: float
+    delivery_timeout: Duration
     """The time limit for a record in the buffer, with retries. It also limits the wait for room. Default 120."""
 
 
 class SendOptions(TypedDict, total=False):
     """Options of one record. Give at most one of `delay`, `deliver_at` and `expected_offset`."""
 
-    delay: float | timedelta | None
+    delay: Duration | None
     """How long the cluster keeps the record before it appears in the topic. At most 366 days."""
     deliver_at: datetime | int | None
     """When the record appears in the topic. A number counts milliseconds since the Unix epoch."""
@@ -50,6 +51,9 @@ class SendOptions(TypedDict, total=False):
     expected_offset: int | None
     """Where the partition must end: the offset after its last record. Otherwise the record fails with `OffsetConflict`.
     It needs a key, a partition, or a topic with one partition."""
+    message_id: str | None
+    """Deduplicates the record: a repeat within the topic's `dedup.window.ms` is not stored. From 1 to 249 bytes.
+    Without a key or a partition, the id chooses the partition."""
 
 
 class ConsumerOptions(TypedDict, total=False):
@@ -59,11 +63,11 @@ class ConsumerOptions(TypedDict, total=False):
     """Where to start in a partition without a committed offset. Default: earliest."""
     read_uncommitted: bool
     """Whether to get the records of open and aborted transactions too. Default false."""
-    commit_interval: float
+    commit_interval: Duration
     """The time between two commits. Default 5."""
-    job_timeout: float
+    job_timeout: Duration
     """The time limit for handling one record. After it the consumer leaves the group and fails. Default 3,600."""
-    session_timeout: float
+    session_timeout: Duration
     """How long the group waits for a member that has vanished. Default: the coordinators' setting, usually 45."""
     instance_id: str
     """Makes the member static: it keeps its partitions through a restart within the session timeout."""
@@ -82,9 +86,9 @@ class RunOptions(TypedDict, total=False):
     """The most calls at the same time. Each partition is in one call at a time. Default 1."""
     attempts: int
     """How often the handler is called for a record that fails. Default 3."""
-    retry_pause: float
+    retry_pause: Duration
     """The pause before the second attempt. Each further pause is twice as long. Default 0.2."""
-    max_retry_pause: float
+    max_retry_pause: Duration
     """The longest pause between two attempts. Default: 10, or `retry_pause` if that is longer."""
     dead_letter: str | None
     """The topic for records that have failed in all attempts. Without it the consumer stops at such a record."""
@@ -109,5 +113,7 @@ def check_names(options: object, known: type) -> None:
     if unknown := options.keys() - known.__annotations__.keys():
         raise TypeError(f"unknown option {min(unknown)!r}; the options are: {', '.join(known.__annotations__)}")
     for name, value in options.items():
-        if isinstance(value, str) and (kind := known.__annotations__[name]) in (bool, int, float):
+        if isinstance(value, str) and known.__annotations__[name] in (Duration, Duration | None):
+            raise TypeError(f"the option {name} must be a timedelta or seconds, not the text {value!r}")
+        if isinstance(value, str) and (kind := known.__annotations__[name]) in (bool, int):
             raise TypeError(f"the option {name} must be of the type {kind.__name__}, not the text {value!r}")

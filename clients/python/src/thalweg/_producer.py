@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from typing_extensions import Self, Unpack
 
 from ._delivery import Delivery
+from ._durations import Duration
 from ._options import SendOptions
 from ._records import Data, Headers, Message, to_messages
 from ._sender import Sender
@@ -33,7 +34,7 @@ class Producer:
         """Puts a record in the buffer, and waits only if the buffer is full. The first call looks the topic up.
 
         Records with the same key go to the same partition. Without `timestamp_ms`, the broker sets the time.
-        `SendOptions` describes `delay`, `deliver_at`, `delay_id` and `expected_offset`.
+        `SendOptions` describes `delay`, `deliver_at`, `delay_id`, `expected_offset` and `message_id`.
         """
         return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms, options)
 
@@ -49,16 +50,16 @@ class Producer:
         options = SendOptions(expected_offset=expected_offset)
         return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms, options, rest)
 
-    def flush(self, timeout: float | None = None) -> None:
+    def flush(self, timeout: Duration | None = None) -> None:
         """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised.
 
-        After `timeout` seconds it raises WAIT_TIMED_OUT, and the records stay in the buffer.
+        After `timeout` it raises WAIT_TIMED_OUT, and the records stay in the buffer.
         """
         if failure := self._sender.flush(deadline_in(timeout)):
             raise failure
 
-    def close(self, timeout: float | None = None) -> None:
-        """Flushes, and refuses further records. The records that are left after `timeout` seconds fail."""
+    def close(self, timeout: Duration | None = None) -> None:
+        """Flushes, and refuses further records. The records that are left after `timeout` fail."""
         if failure := self._sender.close(deadline_in(timeout)):
             raise failure
 

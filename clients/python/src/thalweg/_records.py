@@ -2,13 +2,14 @@
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from opentelemetry import trace
 from opentelemetry.context import Context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+from ._errors import Error
 from .v1 import common_pb2, consumer_pb2, delay_pb2, queue_pb2
 
 Data = bytes | str | None
@@ -16,6 +17,7 @@ Data = bytes | str | None
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 """Headers to write. A list of pairs may repeat a name."""
 
+_MAX_ID_BYTES = 249
 _PROPAGATOR = TraceContextTextMapPropagator()
 
 
@@ -41,6 +43,8 @@ class Position(_Place):
 
     delay_id: str | None = None
     """The id of a delayed record. It is no item of the tuple."""
+    repeat: bool = False
+    """Whether the record was not stored because of its message id. The offset is then that of the first record."""
 
 
 class TopicPartition(NamedTuple):
@@ -88,6 +92,14 @@ class Job(Record):
     """How often the record has been delivered, this time included."""
     is_last_delivery: bool
     """Whether the record is dead if this delivery fails."""
+    timeout: float | None = None
+    """The seconds from the delivery to the queue's job timeout. None if the queue has no job timeout."""
+    _is_cancelled: bool = field(default=False, repr=False, compare=False)
+
+    def raise_if_cancelled(self) -> None:
+        """Raises `Error` after the job timeout, and if the lock is lost. A long handler should call it regularly."""
+        if self._is_cancelled:
+            raise Error("LOCK_LOST", "the job has timed out, or its lock is lost")
 
 
 @dataclass(slots=True)
@@ -126,6 +138,16 @@ def to_bytes(data: Data) -> bytes | None:
     raise TypeError(f"keys, values and headers must be bytes, str or None, not {type(data).__name__}")
 
 
+def encode_id(name: str, given: str) -> bytes:
+    """Checks and converts the id of a message or a delay."""
+    if not isinstance(given, str):
+        raise TypeError(f"{name} must be text, not {type(given).__name__}")
+    encoded = given.encode()
+    if not 1 <= len(encoded) <= _MAX_ID_BYTES:
+        raise Error("INVALID_REQUEST", f"{name} must have 1 to {_MAX_ID_BYTES} bytes, not {len(encoded)}")
+    return encoded
+
+
 def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2.Header]:
     """Converts headers. Unless they have a trace context, adds that of the span, or else the current one."""
     encoded = []
@@ -148,26 +170,28 @@ def encode(message: Message, span: trace.Span | None) -> common_pb2.Record:
 
 def decode(data: consumer_pb2.PartitionData) -> list[Record]:
     """Converts the records of one partition."""
-    return _decode(data.topic, data.partition, data.records.records)
+    return decode_records(data.topic, data.partition, data.records.records)
 
 
 def decode_jobs(delivery: queue_pb2.Delivery) -> list[Job]:
     """Converts the records of one delivery."""
-    count, is_last = delivery.delivery_count, delivery.is_last_delivery
+    timeout = delivery.timeout_ms / 1000 if delivery.HasField("timeout_ms") else None
+    more = delivery.delivery_count, delivery.is_last_delivery, timeout
     return [
-        Job(one.topic, one.partition, one.offset, one.timestamp_ms, one.key, one.value, one.headers, count, is_last)
-        for one in _decode(delivery.topic, delivery.partition, delivery.records)
+        Job(one.topic, one.partition, one.offset, one.timestamp_ms, one.key, one.value, one.headers, *more)
+        for one in decode_records(delivery.topic, delivery.partition, delivery.records)
     ]
 
 
 def decode_delayed(topic: str, delayed: delay_pb2.DelayedRecord) -> DelayedRecord:
     """Converts a record that waits."""
-    [one] = _decode(topic, delayed.partition, [delayed.record])
+    [one] = decode_records(topic, delayed.partition, [delayed.record])
     more = delayed.id, delayed.due_ms, delayed.undeliverable
     return DelayedRecord(topic, one.partition, -1, one.timestamp_ms, one.key, one.value, one.headers, *more)
 
 
-def _decode(topic: str, partition: int, records: Iterable[common_pb2.Record]) -> list[Record]:
+def decode_records(topic: str, partition: int, records: Iterable[common_pb2.Record]) -> list[Record]:
+    """Converts records of one partition."""
     return [
         Record(
             topic,

@@ -19,19 +19,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from . import _admin, _delays, _tracing
-from ._connection import CHECKED_PRODUCE, Connection
-from ._delivery import Batch, Delivery, Outcomes, position
+from ._connection import Connection
+from ._delivery import Batch, Delivery, Outcomes, outcomes_of, position
+from ._durations import to_seconds
 from ._environment import before_termination, has_program_ended, start_thread
 from ._errors import Error, OffsetConflict, copy, log
 from ._options import ProducerOptions, SendOptions, check_names
 from ._partitioner import partition_for_key
-from ._records import Data, Headers, Message, encode, encode_headers, to_bytes
+from ._records import Data, Headers, Message, Position, encode, encode_headers, encode_id, to_bytes
 from ._waiting import STEP, Cancelled, Line, after_fork, holding, now, sleep_until, wait
 from .v1 import common_pb2, producer_pb2
 
 Identity = tuple[int, int]
 """A producer id and its epoch."""
 
+_MESSAGE_ID = "thalweg-message-id"
 # A batch stays below the 1 MiB that nginx allows for a request by default.
 _BATCH_BYTES = 512 << 10
 _MAX_RECORD_BYTES = 63 << 20
@@ -95,9 +97,9 @@ class Sender:
     def __init__(self, connection: Connection, options: ProducerOptions, transactional_id: str = "") -> None:
         check_names(options, ProducerOptions)
         self._connection, self._transactional_id = connection, transactional_id
-        self._linger = options.get("linger", 0.005)
+        self._linger = to_seconds(options.get("linger", 0.005))
         self._buffer_bytes = options.get("buffer_bytes", 32 << 20)
-        self.timeout = options.get("delivery_timeout", 120.0)
+        self.timeout = to_seconds(options.get("delivery_timeout", 120.0))
         if not 0 <= self._linger < self.timeout or self._buffer_bytes <= 0:
             raise ValueError("linger must be from 0 to below delivery_timeout, and buffer_bytes above 0")
         self._is_closed = False
@@ -181,12 +183,14 @@ class Sender:
             key = None if key is None else to_bytes(key)
             encoded = encode_headers(headers, span)
             size = _RECORD_OVERHEAD + len(value or b"") + len(key or b"")
-            is_delayed, expected = False, None
+            is_delayed, expected, message_id = False, None, None
             others: Sequence[common_pb2.Record] = ()
             if options:
                 check_names(options, SendOptions)
                 if added := _delays.headers(options):
                     encoded = [one for one in encoded if one.key not in _delays.HEADERS] + added
+                if (given_id := options.get("message_id")) is not None:
+                    encoded.append(common_pb2.Header(key=_MESSAGE_ID, value=encode_id("message_id", given_id)))
                 is_delayed, expected = bool(added), options.get("expected_offset")
                 if expected is not None and (type(expected) is not int or expected < 0):
                     raise Error("INVALID_REQUEST", f"expected_offset must be an integer from 0 on, not {expected!r}")
@@ -194,6 +198,8 @@ class Sender:
                 size += sum(_RECORD_OVERHEAD + _HEADER_OVERHEAD * len(one.headers) + one.ByteSize() for one in others)
             for header in encoded:
                 size += _HEADER_OVERHEAD + header.ByteSize()
+                if header.key == _MESSAGE_ID:
+                    message_id = header.value
             if size > self._buffer_bytes or size > _MAX_RECORD_BYTES:
                 limit = min(self._buffer_bytes, _MAX_RECORD_BYTES)
                 raise Error("MESSAGE_TOO_LARGE", f"the record needs {size} bytes, and this producer's limit is {limit}")
@@ -205,7 +211,8 @@ class Sender:
             if partition is None and expected is not None:
                 partition = known.common_partition([key, *(to_bytes(one.key) for one in rest)])
             elif partition is None:
-                partition = known.keyless() if key is None else partition_for_key(key, known.partitions)
+                hashed = message_id if key is None else key
+                partition = known.keyless() if hashed is None else partition_for_key(hashed, known.partitions)
             elif not 0 <= partition < known.partitions:
                 raise Error("UNKNOWN_PARTITION", f"topic {topic} has the partitions 0 to {known.partitions - 1}")
             with self.lock:
@@ -222,8 +229,11 @@ class Sender:
                     batch = self._add_batch(topic, partition, is_delayed, expected)
                 assert batch.request is not None
                 batch.request.records.records.add(key=key, value=value, headers=encoded, timestamp_ms=timestamp_ms)
+                if message_id:
+                    batch.has_message_ids = True
                 if others:
                     batch.request.records.records.extend(others)
+                    batch.has_message_ids |= any(header.key == _MESSAGE_ID for one in others for header in one.headers)
                 if span:
                     batch.spans[batch.count] = span
                 batch.size += size
@@ -399,7 +409,7 @@ class Sender:
         except Exception as cause:  # noqa: BLE001 (otherwise the records would wait for ever)
             waiting.is_in_doubt = not self._transactional_id
             return [Error("INTERNAL", repr(cause), maybe_written=True)] * len(records)
-        outcomes: list[int | str | Error] = []
+        outcomes: list[int | Position | Error] = []
         for half in records[: len(records) // 2], records[len(records) // 2 :]:
             part = producer_pb2.ProduceRequest(
                 topic=request.topic,
@@ -427,13 +437,12 @@ class Sender:
         request.producer.producer_id, request.producer.producer_epoch = waiting.identity
         request.producer.sequence = waiting.sequence
         try:
-            call, response = self._connection.call, producer_pb2.ProduceResponse
-            if request.HasField("delay") or request.HasField("expected_offset"):
-                wrapped = producer_pb2.ProduceStreamRequest(produce=request)
-                answer = call(CHECKED_PRODUCE, wrapped, response, deadline, on_retry)
+            if request.HasField("delay") or request.HasField("expected_offset") or batch.has_message_ids:
+                answer = self._connection.checked_produce(request, batch.has_message_ids, deadline, on_retry)
             else:
-                answer = call("ProducerService/Produce", request, response, deadline, on_retry)
-            offsets: Outcomes = list(answer.delay_ids) or [one.offset for one in answer.positions]
+                method, response = "ProducerService/Produce", producer_pb2.ProduceResponse
+                answer = self._connection.call(method, request, response, deadline, on_retry)
+            offsets = outcomes_of(answer, batch.partition)
         except Error as error:
             if error.code != "DUPLICATE_SEQUENCE":
                 is_lost = error.code in _SEQUENCE_LOST
@@ -501,6 +510,18 @@ class Sender:
                 batch.unseen.pop(index, None)
             if not batch.unseen:
                 self._failed.pop(batch, None)
+
+    def wait_for_topic(self, topic: str, deadline: float) -> None:
+        """Waits until the earlier records of a topic are written or have failed. `flush` still reports failures."""
+        # The calls of asyncio that wait for room or for a lookup are earlier too.
+        if not self.line.calls or sleep_until(self.line.submit(lambda: None).done, deadline):
+            with self.lock:
+                batches = [batch for batch in self._unfinished if batch.topic == topic and batch.outcomes is None]
+                if batches:
+                    self._hurry_all()
+            if all(wait(batch.done.wait, deadline) for batch in batches):
+                return
+        raise self.timed_out("WAIT_TIMED_OUT", f"earlier records for {topic} have no acknowledgement yet")
 
     def begin_flush(self) -> list[Batch]:
         """Ends the linger. Returns the batches to wait for."""

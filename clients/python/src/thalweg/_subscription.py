@@ -14,6 +14,7 @@ from typing import Any
 import grpc
 
 from ._connection import Connection, backoff
+from ._durations import to_milliseconds, to_seconds
 from ._errors import Error, from_field, log
 from ._member import Job, Member, offset_to_commit
 from ._options import ConsumerOptions, check_names
@@ -70,8 +71,8 @@ class Subscription:
     ) -> None:
         check_names(options, ConsumerOptions)
         self._connection = connection
-        self._commit_interval = options.get("commit_interval", 5.0)
-        self._job_timeout = options.get("job_timeout", 3600.0)
+        self._commit_interval = to_seconds(options.get("commit_interval", 5.0))
+        self._job_timeout = to_seconds(options.get("job_timeout", 3600.0))
         if (start := options.get("start", "earliest")) not in _STARTS:
             raise ValueError('start must be "earliest" or "latest"')
         if not 1 <= self._job_timeout <= 86_400:
@@ -86,7 +87,7 @@ class Subscription:
             isolation_level=isolation(options.get("read_uncommitted", False)),
             # This also limits how long a rebalance waits for a job.
             max_poll_interval_ms=round(self._job_timeout * 1000),
-            session_timeout_ms=round(options["session_timeout"] * 1000) if "session_timeout" in options else None,
+            session_timeout_ms=to_milliseconds(options["session_timeout"]) if "session_timeout" in options else None,
         )
         self.topics = list(self._options.subscription.topics)
         self.group = group

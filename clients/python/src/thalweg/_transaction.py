@@ -10,6 +10,7 @@ from typing_extensions import Self, Unpack
 
 from ._connection import Connection
 from ._delivery import Delivery
+from ._durations import Duration, to_seconds
 from ._errors import Error, copy, from_field, log
 from ._options import SendOptions
 from ._records import Data, Headers, Message, to_messages
@@ -113,11 +114,11 @@ class TransactionalProducer:
     The end of a `with` block closes it.
     """
 
-    def __init__(self, connection: Connection, sender: Sender, transactional_id: str, timeout: float) -> None:
+    def __init__(self, connection: Connection, sender: Sender, transactional_id: str, timeout: Duration) -> None:
         if not transactional_id:
             raise ValueError("the transactional id is empty")
         self._connection, self._sender, self._id = connection, sender, transactional_id
-        self._timeout_ms = round(timeout * 1000)
+        self._timeout_ms = round(to_seconds(timeout) * 1000)
         self._identity: Identity | None = None
         self._used_at = 0.0
         self._open: Transaction | None = None
@@ -279,8 +280,8 @@ class TransactionalProducer:
             if result.HasField("error"):
                 raise from_field(result.error)
 
-    def close(self, timeout: float | None = None) -> None:
-        """Aborts an open transaction, and refuses further ones. Waits up to `timeout` seconds for a running commit."""
+    def close(self, timeout: Duration | None = None) -> None:
+        """Aborts an open transaction, and refuses further ones. Waits up to `timeout` for a running commit."""
         if self._pid not in (None, os.getpid()):
             return
         deadline = deadline_in(timeout)

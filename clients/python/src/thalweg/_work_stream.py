@@ -11,7 +11,8 @@ from typing import Any
 import grpc
 
 from ._connection import Connection, backoff
-from ._errors import Error, PermanentError, Reject, Retry, log
+from ._durations import Duration, to_seconds
+from ._errors import Error, PermanentError, Reject, Retry, Snooze, log
 from ._locks import Lock, Locks, place
 from ._waiting import now, wait
 from .v1 import queue_pb2
@@ -34,7 +35,8 @@ class _Call:
 class WorkStream:
     """Gives out the jobs of one worker. It can be started once."""
 
-    def __init__(self, connection: Connection, group: str, topics: str | Sequence[str], lock: float | None) -> None:
+    def __init__(self, connection: Connection, group: str, topics: str | Sequence[str], lock: Duration | None) -> None:
+        lock = None if lock is None else to_seconds(lock)
         if lock is not None and not 1 <= lock <= 43_200:
             raise ValueError("lock must be from 1 to 43,200 seconds")
         self.group = group
@@ -66,6 +68,10 @@ class WorkStream:
         self._receiver.start()
         threading.Thread(target=self._keep, name="thalweg-worker", daemon=True).start()
 
+    def capacity(self) -> int:
+        """Returns the most handlers that may run. Those that ignore their timeout are added to the concurrency."""
+        return self._locks.capacity()
+
     def take(self, block: bool = True) -> Lock | None:
         """Begins the next job. Returns None after a stop, and instead of a wait without `block`."""
         with self._mutex:
@@ -73,35 +79,46 @@ class WorkStream:
                 self._has_jobs.wait()
             return lock
 
-    def finish(self, lock: Lock, cause: BaseException | None = None) -> None:
-        """Settles a job. `cause` is the exception of its handler."""
-        settlement = Settlement(outcome=queue_pb2.OUTCOME_ACCEPT) if cause is None else self._failed(lock, cause)
+    def finish(self, lock: Lock, result: object) -> None:
+        """Settles a job, unless it is settled. An exception counts the same if the handler raises or returns it."""
+        # A process that the handler has forked must not settle the job of its parent.
+        if lock not in self._locks.running or self._pid != os.getpid():
+            return
+        if isinstance(result, BaseException):
+            settlement = self._failed(lock, result)
+        else:
+            settlement = Settlement(outcome=queue_pb2.OUTCOME_ACCEPT)
         with self._mutex:
             self._locks.finish(lock, settlement)
             self._has_requests.notify_all()
 
     def _failed(self, lock: Lock, cause: BaseException) -> Settlement:
-        reason = str(cause) if isinstance(cause, Reject | Retry) else f"{type(cause).__name__}: {cause}"
         is_rejected = isinstance(cause, PermanentError)
+        reason = "the job has timed out" if lock.is_timed_out and not is_rejected else _describe(cause)
         settlement = Settlement(
             outcome=queue_pb2.OUTCOME_REJECT if is_rejected else queue_pb2.OUTCOME_RELEASE,
             reason=reason[:_REASON_LENGTH].encode(errors="replace").decode(),
         )
         job = lock.job
+        if isinstance(cause, Snooze):
+            settlement.outcome = queue_pb2.OUTCOME_SNOOZE
         if isinstance(cause, Retry):
+            if cause.delay > _MAX_PAUSE:
+                log.warning("queue %s: the pause of %s is shortened to the limit of 24 h", self.group, place(job))
             settlement.duration_ms = round(min(max(0.0, cause.delay), _MAX_PAUSE) * 1000)
         else:
             text, traceback = "queue %s: delivery %d of %s has failed: %s", cause if job.is_last_delivery else None
             log.warning(text, self.group, job.delivery_count, place(job), reason, exc_info=traceback)
         return settlement
 
-    def abandon(self, lock: Lock | None, failure: BaseException | None = None) -> None:
-        """Stops the worker, and gives back the job if it is running. `close` raises the first failure."""
+    def fail(self, failure: BaseException, lock: Lock | None = None) -> None:
+        """Stops the worker. `close` raises the first failure.
+
+        The job's delivery counts as failed. Otherwise one job could end each worker that gets it, and never die.
+        """
         self._locks.is_stopping, self._failure = True, self._failure or failure
-        if lock and self._pid == os.getpid():
-            with self._mutex:
-                if lock in self._locks.running:
-                    self._locks.finish(lock, Settlement(outcome=queue_pb2.OUTCOME_RETURN))
+        if lock:
+            self.finish(lock, failure)
 
     def stop(self) -> None:
         """Begins no further job. It takes no lock, so a signal handler may call it."""
@@ -127,7 +144,7 @@ class WorkStream:
                 if self._leaving.is_set():
                     return
                 if not (isinstance(error, Error) and error.retriable):
-                    return self.abandon(None, error)
+                    return self.fail(error)
                 failures = 1 if now() - began > _STABLE_AFTER else failures + 1
                 if failures % 30 == 1:
                     log.warning("queue %s: reconnecting: %s", self.group, error)
@@ -170,7 +187,7 @@ class WorkStream:
                     self._has_requests.wait()
 
     def _keep(self) -> None:
-        self._tick_until(lambda: self._locks.is_stopping and not self._locks.running)
+        self._tick_until(lambda: self._locks.is_stopping and not self._locks.is_busy())
         deadline = now() + self._connection.timeout
         self._tick_until(lambda: not self._locks.unsettled() or not self._receiver.is_alive() or now() > deadline)
         with self._mutex:
@@ -179,7 +196,7 @@ class WorkStream:
             self._has_requests.notify_all()
         if unsettled:
             text = f"{unsettled} job(s) are not settled, and may be delivered again; the last failure: "
-            self.abandon(None, Error("CONNECTION_FAILED", f"{text}{self._connection.last_failure}", True, True))
+            self.fail(Error("CONNECTION_FAILED", f"{text}{self._connection.last_failure}", True, True))
         if is_connected:
             self._receiver.join(max(deadline - now(), 0))
         if (call := self._call) and call.events is not None:
@@ -191,11 +208,19 @@ class WorkStream:
     def _tick_until(self, is_over: Callable[[], object]) -> None:
         while True:
             with self._mutex:
+                self._locks.return_waiting(time.monotonic())
                 if self._locks.is_stopping:
-                    self._locks.return_waiting()
                     self._has_jobs.notify_all()
                 if is_over():
                     return
                 self._locks.tick(time.monotonic())
                 self._has_requests.notify_all()
             time.sleep(_TICK)
+
+
+def _describe(cause: BaseException) -> str:
+    """Returns the reason of a failure."""
+    try:
+        return str(cause) if isinstance(cause, Reject | Retry) else f"{type(cause).__name__}: {cause}"
+    except Exception:  # noqa: BLE001 (the application's `__str__` must not keep the job from being settled)
+        return type(cause).__name__

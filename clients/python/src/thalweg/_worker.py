@@ -1,5 +1,6 @@
 """The worker of a queue."""
 
+import inspect
 import signal
 import threading
 from collections.abc import Callable, Iterator
@@ -7,7 +8,8 @@ from contextlib import contextmanager
 
 from typing_extensions import Self
 
-from ._handling import check_finished, check_handler
+from ._durations import Duration
+from ._handling import IS_ASYNCHRONOUS, check_finished, check_handler
 from ._records import Job
 from ._tracing import traced
 from ._waiting import deadline_in
@@ -21,25 +23,37 @@ class Worker:
         self._stream = stream
         # The threads that call the handler.
         self._threads: set[int] = set()
+        self._thread_count = 1
 
     def run(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> None:
         """Calls the handler for each job until `stop`, in `concurrency` threads. The caller's thread is one of them.
 
         If the handler returns, the record is accepted. After an exception, the queue delivers the record again, or
         the record is dead if that was its last delivery. `Reject` makes it dead at once, and `Retry` chooses the pause.
+        With `Snooze`, the delivery does not count. SystemExit is a failure too, and also ends the worker.
+
+        A thread cannot be interrupted, so a long handler should use `Job.timeout` or `Job.raise_if_cancelled`. If it
+        runs on after the timeout, a new thread takes the next jobs.
 
         Ctrl-C stops the worker, and raises KeyboardInterrupt when the running jobs are finished. A second Ctrl-C
         interrupts the caller's thread.
         """
         check_handler(handler)
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError(IS_ASYNCHRONOUS)
         with _deferred_interrupt(self.stop):
             self._stream.start(concurrency)
             try:
-                for _ in range(concurrency - 1):
-                    threading.Thread(target=self._work, args=[handler], name="thalweg-handler", daemon=True).start()
+                self._add_threads(handler)
+                self._stream.on_change = lambda: self._add_threads(handler)
                 self._work(handler)
             finally:
                 self.close()
+
+    def _add_threads(self, handler: Callable[[Job], object]) -> None:
+        while self._thread_count < self._stream.capacity():
+            self._thread_count += 1
+            threading.Thread(target=self._work, args=[handler], name="thalweg-handler", daemon=True).start()
 
     def _work(self, handler: Callable[[Job], object]) -> None:
         stream, lock = self._stream, None
@@ -53,9 +67,9 @@ class Worker:
                     stream.finish(lock, cause)
                 else:
                     check_finished(result)
-                    stream.finish(lock)
+                    stream.finish(lock, result)
         except BaseException as failure:  # noqa: BLE001 (`close` raises it)
-            stream.abandon(lock, failure)
+            stream.fail(failure, lock)
         finally:
             self._threads.remove(threading.get_ident())
 
@@ -63,8 +77,8 @@ class Worker:
         """Asks the worker to finish its running jobs, and to give back the others. A signal handler may call this."""
         self._stream.stop()
 
-    def close(self, timeout: float | None = None) -> None:
-        """Stops the worker and waits until it has left, or `timeout` seconds. A handler must use `stop`."""
+    def close(self, timeout: Duration | None = None) -> None:
+        """Stops the worker and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if threading.get_ident() in self._threads:
             self.stop()
             raise RuntimeError("a handler or a signal handler cannot wait for its worker; call worker.stop()")

@@ -11,6 +11,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext, suppress
+from datetime import datetime
 from functools import partial
 from typing import Any, ParamSpec, TypeVar, cast, overload
 
@@ -18,8 +19,10 @@ from google.protobuf.message import Message
 from typing_extensions import Self, Unpack
 
 from . import _client, _consumer, _delivery, _producer, _records, _sender, _transaction, _worker
-from ._admin import PartitionLag, Queue, ResetTarget, Topic
-from ._delays import Cancellation
+from ._admin import PartitionLag, ResetTarget, Topic
+from ._dead_records import DeadRecord, Redrive
+from ._delays import Cancellation, Rescheduling
+from ._durations import Duration, to_seconds
 from ._errors import Error
 from ._handling import (
     TRANSACTION_RECORDS,
@@ -34,9 +37,11 @@ from ._handling import (
 from ._locks import Lock
 from ._member import Job
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions, SendOptions
+from ._queues import Queue
 from ._reader import Reader
 from ._records import Data, DelayedRecord, Headers, Position, Record, to_messages
 from ._schemas import Convert, Key, Schema, Step, decoding, encoding
+from ._settings import Setting
 from ._subscription import Health
 from ._tracing import traced
 from ._waiting import STEP, Line, deadline_in, now
@@ -60,12 +65,12 @@ class Delivery:
     def __init__(self, delivery: _delivery.Delivery) -> None:
         self._delivery = delivery
 
-    async def result(self, timeout: float | None = None) -> Position:
+    async def result(self, timeout: Duration | None = None) -> Position:
         """Waits for the acknowledgement. See `thalweg.Delivery.result`."""
         if not self.done():
             done = asyncio.Event()
             self._delivery._listen(wake := _in_this_loop(done.set))
-            timer = None if timeout is None else asyncio.get_running_loop().call_later(timeout, done.set)
+            timer = None if timeout is None else asyncio.get_running_loop().call_later(to_seconds(timeout), done.set)
             try:
                 await done.wait()
             finally:
@@ -157,14 +162,14 @@ class Producer:
         """Writes all records if their partition ends at `expected_offset`. See `thalweg.Producer.send_all`."""
         return await _send_all(self._producer._sender, self._producer._topic, records, expected_offset, key, partition)
 
-    async def flush(self, timeout: float | None = None) -> None:
+    async def flush(self, timeout: Duration | None = None) -> None:
         """Waits for all earlier records. See `thalweg.Producer.flush`."""
         sender = self._producer._sender
         if failure := await _in_thread(sender.end_flush, sender.begin_flush(), deadline_in(timeout)):
             raise failure
 
-    async def close(self, timeout: float | None = None) -> None:
-        """Flushes, and refuses further records. The records that are left after `timeout` seconds fail."""
+    async def close(self, timeout: Duration | None = None) -> None:
+        """Flushes, and refuses further records. The records that are left after `timeout` fail."""
         await _in_thread(self._producer.close, timeout)
 
     async def __aenter__(self) -> Self:
@@ -268,8 +273,8 @@ class TransactionalProducer:
                 await asyncio.shield(asyncio.wrap_future(aborting))
             raise
 
-    async def close(self, timeout: float | None = None) -> None:
-        """Aborts an open transaction, and refuses further ones. Waits up to `timeout` seconds for a running commit."""
+    async def close(self, timeout: Duration | None = None) -> None:
+        """Aborts an open transaction, and refuses further ones. Waits up to `timeout` for a running commit."""
         await _in_thread(self._producer.close, timeout)
 
     async def __aenter__(self) -> Self:
@@ -345,7 +350,7 @@ class Consumer:
         await self._run(lambda records: handler(records[0]), run)
 
     async def run_batches(
-        self, handler: BatchHandler, *, max_records: int = 500, max_wait: float = 1.0, **options: Unpack[RunOptions]
+        self, handler: BatchHandler, *, max_records: int = 500, max_wait: Duration = 1.0, **options: Unpack[RunOptions]
     ) -> None:
         """Like `run`, but the handler gets a list. See `thalweg.Consumer.run_batches`."""
         check_handlers(handler, self._subscription)
@@ -472,8 +477,8 @@ class Consumer:
         """Asks the consumer to finish its current records, commit and leave."""
         self._consumer.stop()
 
-    async def close(self, timeout: float | None = None) -> None:
-        """Stops the consumer and waits until it has left, or `timeout` seconds. A handler must use `stop`."""
+    async def close(self, timeout: Duration | None = None) -> None:
+        """Stops the consumer and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if asyncio.current_task() in self._workers:
             self.stop()
             raise RuntimeError("a handler cannot wait for its consumer; call consumer.stop()")
@@ -487,12 +492,14 @@ class Consumer:
 
 
 class Worker:
-    """See `thalweg.Worker`. Cancelling its task cancels the running handlers, and gives their records back."""
+    """See `thalweg.Worker`. A handler is cancelled at the job timeout, and if the task of `run` is cancelled.
+
+    Its delivery then counts as failed. Use `stop` to let the running jobs finish.
+    """
 
     def __init__(self, worker: _worker.Worker) -> None:
         self._worker, self._stream = worker, worker._stream
-        self._tasks: dict[asyncio.Task[None], Lock] = {}
-        self._is_cancelled = False
+        self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self, handler: Callable[[_records.Job], Awaitable[object]], *, concurrency: int = 1) -> None:
         """Awaits the handler for each job until `stop`, in up to `concurrency` tasks. See `thalweg.Worker.run`."""
@@ -504,45 +511,47 @@ class Worker:
             while not stream.ended.is_set():
                 while lock := stream.take(block=False):
                     task = asyncio.create_task(self._handle(handler, lock))
-                    self._tasks[task] = lock
-                    task.add_done_callback(self._forget)
+                    self._tasks.add(task)
+                    task.add_done_callback(partial(self._forget, lock))
+                    lock.on_timeout = _in_this_loop(task.cancel)
+                    # If the handler blocks the event loop, the next jobs have not begun, and can be given back.
+                    await asyncio.sleep(0)
                 await changed.wait()
                 changed.clear()
         except BaseException:
             stream.stop()
-            self._is_cancelled = True
             for task in self._tasks:
                 task.cancel()
             if self._tasks:
-                await asyncio.wait(list(self._tasks))
+                await asyncio.wait(self._tasks)
             raise
         stream.close()
 
     async def _handle(self, handler: Callable[[_records.Job], Awaitable[object]], lock: Lock) -> None:
         try:
-            with traced([lock.job], self._stream.group):
-                result = await _awaited(handler(lock.job))
-        except (Exception, asyncio.CancelledError) as cause:
-            # Unless `run` is cancelled, a CancelledError comes from something that the handler has awaited.
-            if self._is_cancelled:
-                raise
-            self._stream.finish(lock, cause)
-        else:
-            _check_awaited(result)
-            self._stream.finish(lock)
+            try:
+                with traced([lock.job], self._stream.group):
+                    result = await _awaited(handler(lock.job))
+            except (Exception, asyncio.CancelledError) as cause:  # noqa: BLE001 (each failure is an outcome)
+                self._stream.finish(lock, cause)
+            else:
+                _check_awaited(result)
+                self._stream.finish(lock, result)
+        except BaseException as failure:  # noqa: BLE001 (`run` raises it when the other jobs are finished)
+            self._stream.fail(failure, lock)
 
-    def _forget(self, task: asyncio.Task[None]) -> None:
-        lock = self._tasks.pop(task)
-        failure = None if task.cancelled() else task.exception()
-        if task.cancelled() or failure:
-            self._stream.abandon(lock, None if self._is_cancelled else failure)
+    def _forget(self, lock: Lock, task: asyncio.Task[None]) -> None:
+        self._tasks.remove(task)
+        # A task that is cancelled before its first step runs none of its code.
+        if task.cancelled():
+            self._stream.finish(lock, asyncio.CancelledError())
 
     def stop(self) -> None:
         """Asks the worker to finish its running jobs, and to give back the others."""
         self._stream.stop()
 
-    async def close(self, timeout: float | None = None) -> None:
-        """Stops the worker and waits until it has left, or `timeout` seconds. A handler must use `stop`."""
+    async def close(self, timeout: Duration | None = None) -> None:
+        """Stops the worker and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if asyncio.current_task() in self._tasks:
             self.stop()
             raise RuntimeError("a handler cannot wait for its worker; call worker.stop()")
@@ -567,7 +576,7 @@ class Client:
         return Producer(self._client.producer(topic, **options))
 
     def transactional_producer(
-        self, transactional_id: str, *, transaction_timeout: float = 60.0, **options: Unpack[ProducerOptions]
+        self, transactional_id: str, *, transaction_timeout: Duration = 60.0, **options: Unpack[ProducerOptions]
     ) -> TransactionalProducer:
         """Returns a producer of transactions. Each process needs its own id, which it keeps through restarts."""
         return TransactionalProducer(
@@ -578,7 +587,7 @@ class Client:
         """Returns a member of the group. The members share the partitions of the topics."""
         return Consumer(self._client.consumer(topics, group=group, **options))
 
-    def worker(self, group: str, topics: str | Sequence[str], *, lock: float | None = None) -> Worker:
+    def worker(self, group: str, topics: str | Sequence[str], *, lock: Duration | None = None) -> Worker:
         """Returns a worker of the queue `group`. See `thalweg.Client.worker`."""
         return Worker(self._client.worker(group, topics, lock=lock))
 
@@ -620,7 +629,7 @@ class Client:
         *,
         partitions: int | None = None,
         replication_factor: int | None = None,
-        configs: Mapping[str, str] | None = None,
+        configs: Mapping[str, Setting] | None = None,
         exist_ok: bool = False,
     ) -> None:
         """Creates a topic. The cluster has the defaults. With `exist_ok`, an existing topic stays as it is."""
@@ -653,7 +662,7 @@ class Client:
         """Returns all settings of a topic, also those that have their defaults."""
         return await _in_thread(self._client.topic_configs, name)
 
-    async def configure_topic(self, name: str, configs: Mapping[str, str | None]) -> None:
+    async def configure_topic(self, name: str, configs: Mapping[str, Setting | None]) -> None:
         """Changes these settings of a topic. None brings a default back."""
         await _in_thread(self._client.configure_topic, name, configs)
 
@@ -667,7 +676,7 @@ class Client:
         """Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions."""
         await _in_thread(self._client.reset_group, group, topic, to, partitions=partitions)
 
-    async def configure_queue(self, group: str, settings: Mapping[str, str | None]) -> None:
+    async def configure_queue(self, group: str, settings: Mapping[str, Setting | None]) -> None:
         """Changes these settings of a queue, and creates the queue if necessary. None brings a default back."""
         await _in_thread(self._client.configure_queue, group, settings)
 
@@ -679,8 +688,47 @@ class Client:
         """Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics."""
         return await _in_thread(self._client.retry_dead_records, group, topic)
 
+    async def pause_queue(self, group: str) -> None:
+        """Stops the deliveries of a queue. Its workers stay connected, and running jobs go on."""
+        await _in_thread(self._client.pause_queue, group)
+
+    async def resume_queue(self, group: str) -> None:
+        """Lets a paused queue deliver again."""
+        await _in_thread(self._client.resume_queue, group)
+
+    async def list_dead_records(self, group: str, topic: str | None = None, *, limit: int = 100) -> list[DeadRecord]:
+        """Returns the positions and reasons of up to `limit` dead records. Default: all topics."""
+        return await _in_thread(self._client.list_dead_records, group, topic, limit=limit)
+
+    async def get_dead_record(self, group: str, topic: str, partition: int, offset: int) -> DeadRecord:
+        """Returns a dead record with its content. Raises OFFSET_OUT_OF_RANGE if the queue does not list it as dead."""
+        return await _in_thread(self._client.get_dead_record, group, topic, partition, offset)
+
+    async def retry_dead_record(self, group: str, topic: str, partition: int, offset: int) -> bool:
+        """Redelivers one dead record, with a new count. Returns whether the queue listed it as dead."""
+        return await _in_thread(self._client.retry_dead_record, group, topic, partition, offset)
+
+    async def discard_dead_record(self, group: str, topic: str, partition: int, offset: int) -> bool:
+        """Gives up one dead record, so that no retry or redrive delivers it. Returns whether it was dead."""
+        return await _in_thread(self._client.discard_dead_record, group, topic, partition, offset)
+
+    async def redrive_dead_letters(
+        self, group: str, topic: str | None = None, *, include_unknown: bool = False
+    ) -> Redrive:
+        """Writes the letters of jobs that are still dead to their topics again, where all groups read them.
+
+        `include_unknown` adds the letters whose jobs the queue does not remember. Those jobs may be done already.
+        """
+        return await _in_thread(self._client.redrive_dead_letters, group, topic, include_unknown=include_unknown)
+
+    async def reschedule_delayed(
+        self, topic: str, delay_id: str, *, delay: Duration | None = None, deliver_at: datetime | int | None = None
+    ) -> Rescheduling:
+        """Atomically moves the delayed records with this id to a new time, after this client's earlier sends."""
+        return await _in_thread(self._client.reschedule_delayed, topic, delay_id, delay=delay, deliver_at=deliver_at)
+
     async def cancel_delayed(self, topic: str, ids: str | Iterable[str]) -> Cancellation:
-        """Cancels the delayed records that have this id, or one of these ids."""
+        """Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends."""
         return await _in_thread(self._client.cancel_delayed, topic, ids)
 
     async def list_delayed(self, topic: str, *, delay_id: str | None = None, limit: int = 100) -> list[DelayedRecord]:
@@ -695,7 +743,7 @@ class Client:
         """Returns a generated stub; see `thalweg.Client.stub`. Its calls block, so use `asyncio.to_thread`."""
         return self._client.stub(kind)
 
-    async def close(self, timeout: float | None = None) -> None:
+    async def close(self, timeout: Duration | None = None) -> None:
         """Closes the consumers and workers, then the producers, then the connections. See `thalweg.Client.close`."""
         await _in_thread(self._client.close, timeout)
 

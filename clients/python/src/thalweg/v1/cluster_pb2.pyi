@@ -19,6 +19,7 @@ class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_KIND_WAITING_PARTITION: _ClassVar[ProblemKind]
     PROBLEM_KIND_UNKNOWN_OUTCOME: _ClassVar[ProblemKind]
     PROBLEM_KIND_OBJECT_STORE: _ClassVar[ProblemKind]
+    PROBLEM_KIND_HELD_RETENTION: _ClassVar[ProblemKind]
 PROBLEM_KIND_UNSPECIFIED: ProblemKind
 PROBLEM_KIND_DAMAGED_DATA: ProblemKind
 PROBLEM_KIND_DATA_SET_ASIDE: ProblemKind
@@ -28,6 +29,7 @@ PROBLEM_KIND_UNREACHABLE: ProblemKind
 PROBLEM_KIND_WAITING_PARTITION: ProblemKind
 PROBLEM_KIND_UNKNOWN_OUTCOME: ProblemKind
 PROBLEM_KIND_OBJECT_STORE: ProblemKind
+PROBLEM_KIND_HELD_RETENTION: ProblemKind
 
 class DescribeClusterRequest(_message.Message):
     __slots__ = ()

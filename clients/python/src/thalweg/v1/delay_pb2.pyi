@@ -93,3 +93,27 @@ class CancelDelayedRecordsResponse(_message.Message):
     cancelled: int
     too_late: int
     def __init__(self, cancelled: _Optional[int] = ..., too_late: _Optional[int] = ...) -> None: ...
+
+class RescheduleDelayedRecordsRequest(_message.Message):
+    __slots__ = ("topic", "ids", "partition", "after_ms", "at_ms")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    ids: _containers.RepeatedScalarFieldContainer[str]
+    partition: int
+    after_ms: int
+    at_ms: int
+    def __init__(self, topic: _Optional[str] = ..., ids: _Optional[_Iterable[str]] = ..., partition: _Optional[int] = ..., after_ms: _Optional[int] = ..., at_ms: _Optional[int] = ...) -> None: ...
+
+class RescheduleDelayedRecordsResponse(_message.Message):
+    __slots__ = ("rescheduled", "too_late", "due_ms")
+    RESCHEDULED_FIELD_NUMBER: _ClassVar[int]
+    TOO_LATE_FIELD_NUMBER: _ClassVar[int]
+    DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    rescheduled: int
+    too_late: int
+    due_ms: int
+    def __init__(self, rescheduled: _Optional[int] = ..., too_late: _Optional[int] = ..., due_ms: _Optional[int] = ...) -> None: ...

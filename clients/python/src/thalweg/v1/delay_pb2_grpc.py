@@ -27,8 +27,9 @@ if _version_not_supported:
 
 class DelayServiceStub(object):
     """Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-    once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-    order of their times, and those with equal times in the order of their writes.
+    once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+    `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+    those with equal times in the order of their writes.
 
     Any broker accepts every call.
     Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -55,12 +56,18 @@ class DelayServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_delay__pb2.CancelDelayedRecordsRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_delay__pb2.CancelDelayedRecordsResponse.FromString,
                 _registered_method=True)
+        self.RescheduleDelayedRecords = channel.unary_unary(
+                '/thalweg.v1.DelayService/RescheduleDelayedRecords',
+                request_serializer=thalweg_dot_v1_dot_delay__pb2.RescheduleDelayedRecordsRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_delay__pb2.RescheduleDelayedRecordsResponse.FromString,
+                _registered_method=True)
 
 
 class DelayServiceServicer(object):
     """Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-    once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-    order of their times, and those with equal times in the order of their writes.
+    once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+    `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+    those with equal times in the order of their writes.
 
     Any broker accepts every call.
     Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -90,6 +97,15 @@ class DelayServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RescheduleDelayedRecords(self, request, context):
+        """Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
+        error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
+        Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DelayServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -108,6 +124,11 @@ def add_DelayServiceServicer_to_server(servicer, server):
                     request_deserializer=thalweg_dot_v1_dot_delay__pb2.CancelDelayedRecordsRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_delay__pb2.CancelDelayedRecordsResponse.SerializeToString,
             ),
+            'RescheduleDelayedRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.RescheduleDelayedRecords,
+                    request_deserializer=thalweg_dot_v1_dot_delay__pb2.RescheduleDelayedRecordsRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_delay__pb2.RescheduleDelayedRecordsResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'thalweg.v1.DelayService', rpc_method_handlers)
@@ -118,8 +139,9 @@ def add_DelayServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class DelayService(object):
     """Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-    once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-    order of their times, and those with equal times in the order of their writes.
+    once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+    `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+    those with equal times in the order of their writes.
 
     Any broker accepts every call.
     Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -196,6 +218,33 @@ class DelayService(object):
             '/thalweg.v1.DelayService/CancelDelayedRecords',
             thalweg_dot_v1_dot_delay__pb2.CancelDelayedRecordsRequest.SerializeToString,
             thalweg_dot_v1_dot_delay__pb2.CancelDelayedRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RescheduleDelayedRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.DelayService/RescheduleDelayedRecords',
+            thalweg_dot_v1_dot_delay__pb2.RescheduleDelayedRecordsRequest.SerializeToString,
+            thalweg_dot_v1_dot_delay__pb2.RescheduleDelayedRecordsResponse.FromString,
             options,
             channel_credentials,
             insecure,

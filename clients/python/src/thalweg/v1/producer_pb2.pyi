@@ -82,7 +82,7 @@ class ProduceResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[ProduceResult, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[RecordPosition, _Mapping]]] = ..., delay_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ProduceResult(_message.Message):
-    __slots__ = ("partition", "base_offset", "last_offset", "log_append_time_ms", "log_start_offset", "duplicate", "durability", "error", "delay_id_prefix")
+    __slots__ = ("partition", "base_offset", "last_offset", "log_append_time_ms", "log_start_offset", "duplicate", "durability", "error", "delay_id_prefix", "repeats")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     BASE_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -92,6 +92,7 @@ class ProduceResult(_message.Message):
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     DELAY_ID_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    REPEATS_FIELD_NUMBER: _ClassVar[int]
     partition: int
     base_offset: int
     last_offset: int
@@ -101,7 +102,16 @@ class ProduceResult(_message.Message):
     durability: Durability
     error: _common_pb2.Error
     delay_id_prefix: str
-    def __init__(self, partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: bool = ..., durability: _Optional[_Union[Durability, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., delay_id_prefix: _Optional[str] = ...) -> None: ...
+    repeats: _containers.RepeatedCompositeFieldContainer[Repeat]
+    def __init__(self, partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: bool = ..., durability: _Optional[_Union[Durability, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., delay_id_prefix: _Optional[str] = ..., repeats: _Optional[_Iterable[_Union[Repeat, _Mapping]]] = ...) -> None: ...
+
+class Repeat(_message.Message):
+    __slots__ = ("index", "offset")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    offset: int
+    def __init__(self, index: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class Durability(_message.Message):
     __slots__ = ("replicas", "fsynced", "leader_epoch")
@@ -114,12 +124,14 @@ class Durability(_message.Message):
     def __init__(self, replicas: _Optional[int] = ..., fsynced: bool = ..., leader_epoch: _Optional[int] = ...) -> None: ...
 
 class RecordPosition(_message.Message):
-    __slots__ = ("partition", "offset")
+    __slots__ = ("partition", "offset", "repeat")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
+    REPEAT_FIELD_NUMBER: _ClassVar[int]
     partition: int
     offset: int
-    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+    repeat: bool
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., repeat: bool = ...) -> None: ...
 
 class ProduceStreamRequest(_message.Message):
     __slots__ = ("correlation_id", "produce", "trace_context", "commit")
@@ -154,18 +166,20 @@ class ProduceStreamResponse(_message.Message):
     def __init__(self, opened: _Optional[_Union[ProduceStreamOpened, _Mapping]] = ..., ack: _Optional[_Union[ProduceStreamAck, _Mapping]] = ...) -> None: ...
 
 class ProduceStreamOpened(_message.Message):
-    __slots__ = ("max_in_flight_bytes", "max_request_bytes", "accepts_commits", "accepts_next_transaction", "accepts_delays_and_conditions")
+    __slots__ = ("max_in_flight_bytes", "max_request_bytes", "accepts_commits", "accepts_next_transaction", "accepts_delays_and_conditions", "accepts_message_ids")
     MAX_IN_FLIGHT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_REQUEST_BYTES_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_COMMITS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_NEXT_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_DELAYS_AND_CONDITIONS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_MESSAGE_IDS_FIELD_NUMBER: _ClassVar[int]
     max_in_flight_bytes: int
     max_request_bytes: int
     accepts_commits: bool
     accepts_next_transaction: bool
     accepts_delays_and_conditions: bool
-    def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: bool = ..., accepts_next_transaction: bool = ..., accepts_delays_and_conditions: bool = ...) -> None: ...
+    accepts_message_ids: bool
+    def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: bool = ..., accepts_next_transaction: bool = ..., accepts_delays_and_conditions: bool = ..., accepts_message_ids: bool = ...) -> None: ...
 
 class ProduceStreamAck(_message.Message):
     __slots__ = ("correlation_id", "response", "error", "next_transaction")

@@ -15,12 +15,14 @@ class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     OUTCOME_REJECT: _ClassVar[Outcome]
     OUTCOME_RENEW: _ClassVar[Outcome]
     OUTCOME_RETURN: _ClassVar[Outcome]
+    OUTCOME_SNOOZE: _ClassVar[Outcome]
 OUTCOME_UNSPECIFIED: Outcome
 OUTCOME_ACCEPT: Outcome
 OUTCOME_RELEASE: Outcome
 OUTCOME_REJECT: Outcome
 OUTCOME_RENEW: Outcome
 OUTCOME_RETURN: Outcome
+OUTCOME_SNOOZE: Outcome
 
 class WorkRequest(_message.Message):
     __slots__ = ("start", "credit", "settlements", "settle_id")
@@ -81,7 +83,7 @@ class WorkSettled(_message.Message):
     def __init__(self, settle_id: _Optional[int] = ..., failures: _Optional[_Iterable[_Union[SettleFailure, _Mapping]]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class Delivery(_message.Message):
-    __slots__ = ("topic", "partition", "records", "lock_id", "lock_ms", "delivery_count", "is_last_delivery")
+    __slots__ = ("topic", "partition", "records", "lock_id", "lock_ms", "delivery_count", "is_last_delivery", "timeout_ms")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -89,6 +91,7 @@ class Delivery(_message.Message):
     LOCK_MS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_COUNT_FIELD_NUMBER: _ClassVar[int]
     IS_LAST_DELIVERY_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
@@ -96,7 +99,8 @@ class Delivery(_message.Message):
     lock_ms: int
     delivery_count: int
     is_last_delivery: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., lock_id: _Optional[int] = ..., lock_ms: _Optional[int] = ..., delivery_count: _Optional[int] = ..., is_last_delivery: bool = ...) -> None: ...
+    timeout_ms: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., lock_id: _Optional[int] = ..., lock_ms: _Optional[int] = ..., delivery_count: _Optional[int] = ..., is_last_delivery: bool = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class Settlement(_message.Message):
     __slots__ = ("topic", "partition", "offset", "last_offset", "lock_id", "outcome", "duration_ms", "reason")
@@ -163,7 +167,7 @@ class SettleResponse(_message.Message):
     def __init__(self, failures: _Optional[_Iterable[_Union[SettleFailure, _Mapping]]] = ...) -> None: ...
 
 class ConfigureQueueRequest(_message.Message):
-    __slots__ = ("group_id", "set", "unset", "validate_only")
+    __slots__ = ("group_id", "set", "unset", "validate_only", "topics")
     class SetEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -175,17 +179,21 @@ class ConfigureQueueRequest(_message.Message):
     SET_FIELD_NUMBER: _ClassVar[int]
     UNSET_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     set: _containers.ScalarMap[str, str]
     unset: _containers.RepeatedScalarFieldContainer[str]
     validate_only: bool
-    def __init__(self, group_id: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ...) -> None: ...
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, group_id: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ..., topics: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ConfigureQueueResponse(_message.Message):
-    __slots__ = ("settings",)
+    __slots__ = ("settings", "topics")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
     settings: _containers.RepeatedCompositeFieldContainer[QueueSetting]
-    def __init__(self, settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ...) -> None: ...
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., topics: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class QueueSetting(_message.Message):
     __slots__ = ("name", "value", "is_overridden", "doc")
@@ -208,18 +216,22 @@ class DescribeQueueRequest(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., settings_only: bool = ...) -> None: ...
 
 class DescribeQueueResponse(_message.Message):
-    __slots__ = ("group_id", "settings", "workers", "partitions", "coordinator_id")
+    __slots__ = ("group_id", "settings", "workers", "partitions", "coordinator_id", "is_paused", "backlog")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     COORDINATOR_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_PAUSED_FIELD_NUMBER: _ClassVar[int]
+    BACKLOG_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     settings: _containers.RepeatedCompositeFieldContainer[QueueSetting]
     workers: _containers.RepeatedCompositeFieldContainer[QueueWorker]
     partitions: _containers.RepeatedCompositeFieldContainer[QueuePartition]
     coordinator_id: int
-    def __init__(self, group_id: _Optional[str] = ..., settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., coordinator_id: _Optional[int] = ...) -> None: ...
+    is_paused: bool
+    backlog: int
+    def __init__(self, group_id: _Optional[str] = ..., settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., coordinator_id: _Optional[int] = ..., is_paused: bool = ..., backlog: _Optional[int] = ...) -> None: ...
 
 class QueueWorker(_message.Message):
     __slots__ = ("worker_id", "client_id", "host", "topics", "locked", "member_epoch")
@@ -238,7 +250,7 @@ class QueueWorker(_message.Message):
     def __init__(self, worker_id: _Optional[str] = ..., client_id: _Optional[str] = ..., host: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., locked: _Optional[int] = ..., member_epoch: _Optional[int] = ...) -> None: ...
 
 class QueuePartition(_message.Message):
-    __slots__ = ("topic", "partition", "start_offset", "waiting", "locked", "retrying", "dead", "uncopied", "dead_total", "oldest_age_ms", "problem", "scanned_offset", "log_end_offset")
+    __slots__ = ("topic", "partition", "start_offset", "waiting", "locked", "retrying", "dead", "uncopied", "dead_total", "oldest_age_ms", "problem", "scanned_offset", "log_end_offset", "accepted_total", "retried_total", "expired_total")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -252,6 +264,9 @@ class QueuePartition(_message.Message):
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     SCANNED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LOG_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     start_offset: int
@@ -265,7 +280,10 @@ class QueuePartition(_message.Message):
     problem: str
     scanned_offset: int
     log_end_offset: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., waiting: _Optional[int] = ..., locked: _Optional[int] = ..., retrying: _Optional[int] = ..., dead: _Optional[int] = ..., uncopied: _Optional[int] = ..., dead_total: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., problem: _Optional[str] = ..., scanned_offset: _Optional[int] = ..., log_end_offset: _Optional[int] = ...) -> None: ...
+    accepted_total: int
+    retried_total: int
+    expired_total: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., waiting: _Optional[int] = ..., locked: _Optional[int] = ..., retrying: _Optional[int] = ..., dead: _Optional[int] = ..., uncopied: _Optional[int] = ..., dead_total: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., problem: _Optional[str] = ..., scanned_offset: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., accepted_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., expired_total: _Optional[int] = ...) -> None: ...
 
 class ListDeadRecordsRequest(_message.Message):
     __slots__ = ("group_id", "topic", "page_size", "after")
@@ -280,12 +298,14 @@ class ListDeadRecordsRequest(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., page_size: _Optional[int] = ..., after: _Optional[_Union[DeadRecords, _Mapping]] = ...) -> None: ...
 
 class ListDeadRecordsResponse(_message.Message):
-    __slots__ = ("ranges", "has_more")
+    __slots__ = ("ranges", "has_more", "only_in_letters")
     RANGES_FIELD_NUMBER: _ClassVar[int]
     HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    ONLY_IN_LETTERS_FIELD_NUMBER: _ClassVar[int]
     ranges: _containers.RepeatedCompositeFieldContainer[DeadRecords]
     has_more: bool
-    def __init__(self, ranges: _Optional[_Iterable[_Union[DeadRecords, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
+    only_in_letters: int
+    def __init__(self, ranges: _Optional[_Iterable[_Union[DeadRecords, _Mapping]]] = ..., has_more: bool = ..., only_in_letters: _Optional[int] = ...) -> None: ...
 
 class DeadRecords(_message.Message):
     __slots__ = ("topic", "partition", "offset", "last_offset", "delivery_count", "reason", "is_copied")
@@ -318,6 +338,104 @@ class RetryDeadRecordsRequest(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class RetryDeadRecordsResponse(_message.Message):
+    __slots__ = ("records", "only_in_letters")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_IN_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    records: int
+    only_in_letters: int
+    def __init__(self, records: _Optional[int] = ..., only_in_letters: _Optional[int] = ...) -> None: ...
+
+class RedriveDeadLettersRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "partition", "offset", "include_unknown", "resume")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    partition: int
+    offset: int
+    include_unknown: bool
+    resume: RedrivePosition
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., include_unknown: bool = ..., resume: _Optional[_Union[RedrivePosition, _Mapping]] = ...) -> None: ...
+
+class RedriveDeadLettersResponse(_message.Message):
+    __slots__ = ("records", "unverified", "skipped", "refused", "resume", "uncopied")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    UNVERIFIED_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
+    UNCOPIED_FIELD_NUMBER: _ClassVar[int]
+    records: int
+    unverified: int
+    skipped: int
+    refused: _containers.RepeatedCompositeFieldContainer[RefusedLetter]
+    resume: RedrivePosition
+    uncopied: int
+    def __init__(self, records: _Optional[int] = ..., unverified: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[_Iterable[_Union[RefusedLetter, _Mapping]]] = ..., resume: _Optional[_Union[RedrivePosition, _Mapping]] = ..., uncopied: _Optional[int] = ...) -> None: ...
+
+class RedrivePosition(_message.Message):
+    __slots__ = ("redrive_id", "topic_id", "next_offsets", "end_offsets")
+    REDRIVE_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    redrive_id: int
+    topic_id: bytes
+    next_offsets: _containers.RepeatedScalarFieldContainer[int]
+    end_offsets: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, redrive_id: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., next_offsets: _Optional[_Iterable[int]] = ..., end_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class RefusedLetter(_message.Message):
+    __slots__ = ("partition", "offset", "error", "is_unusable")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    IS_UNUSABLE_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    offset: int
+    error: _common_pb2.Error
+    is_unusable: bool
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., is_unusable: bool = ...) -> None: ...
+
+class GetDeadRecordRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "partition", "offset")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class GetDeadRecordResponse(_message.Message):
+    __slots__ = ("dead", "record")
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    dead: DeadRecords
+    record: _common_pb2.Record
+    def __init__(self, dead: _Optional[_Union[DeadRecords, _Mapping]] = ..., record: _Optional[_Union[_common_pb2.Record, _Mapping]] = ...) -> None: ...
+
+class DiscardDeadRecordsRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "partition", "offset", "all")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ALL_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    partition: int
+    offset: int
+    all: bool
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., all: bool = ...) -> None: ...
+
+class DiscardDeadRecordsResponse(_message.Message):
     __slots__ = ("records",)
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     records: int

@@ -76,6 +76,21 @@ class QueueServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_queue__pb2.RetryDeadRecordsRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_queue__pb2.RetryDeadRecordsResponse.FromString,
                 _registered_method=True)
+        self.RedriveDeadLetters = channel.unary_unary(
+                '/thalweg.v1.QueueService/RedriveDeadLetters',
+                request_serializer=thalweg_dot_v1_dot_queue__pb2.RedriveDeadLettersRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_queue__pb2.RedriveDeadLettersResponse.FromString,
+                _registered_method=True)
+        self.GetDeadRecord = channel.unary_unary(
+                '/thalweg.v1.QueueService/GetDeadRecord',
+                request_serializer=thalweg_dot_v1_dot_queue__pb2.GetDeadRecordRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_queue__pb2.GetDeadRecordResponse.FromString,
+                _registered_method=True)
+        self.DiscardDeadRecords = channel.unary_unary(
+                '/thalweg.v1.QueueService/DiscardDeadRecords',
+                request_serializer=thalweg_dot_v1_dot_queue__pb2.DiscardDeadRecordsRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_queue__pb2.DiscardDeadRecordsResponse.FromString,
+                _registered_method=True)
 
 
 class QueueServiceServicer(object):
@@ -110,7 +125,7 @@ class QueueServiceServicer(object):
 
     def Settle(self, request, context):
         """Accepts, releases, rejects or renews locked records. Answers when that is durable.
-        Errors of single settlements: LOCK_LOST.
+        Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -144,6 +159,32 @@ class QueueServiceServicer(object):
 
     def RetryDeadRecords(self, request, context):
         """Delivers such dead records again, with a new count. Other groups do not see them again.
+        Errors: UNKNOWN_GROUP.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RedriveDeadLetters(self, request, context):
+        """Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+        them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
+        only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
+        Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetDeadRecord(self, request, context):
+        """Returns one of the dead records that ListDeadRecords lists, with its key, value and headers.
+        Errors: UNKNOWN_GROUP, OFFSET_OUT_OF_RANGE (no dead record is listed at this offset).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DiscardDeadRecords(self, request, context):
+        """Gives up dead records, so that no retry or redrive delivers them. The records and their letters stay in their topics.
         Errors: UNKNOWN_GROUP.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -187,6 +228,21 @@ def add_QueueServiceServicer_to_server(servicer, server):
                     servicer.RetryDeadRecords,
                     request_deserializer=thalweg_dot_v1_dot_queue__pb2.RetryDeadRecordsRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_queue__pb2.RetryDeadRecordsResponse.SerializeToString,
+            ),
+            'RedriveDeadLetters': grpc.unary_unary_rpc_method_handler(
+                    servicer.RedriveDeadLetters,
+                    request_deserializer=thalweg_dot_v1_dot_queue__pb2.RedriveDeadLettersRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_queue__pb2.RedriveDeadLettersResponse.SerializeToString,
+            ),
+            'GetDeadRecord': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetDeadRecord,
+                    request_deserializer=thalweg_dot_v1_dot_queue__pb2.GetDeadRecordRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_queue__pb2.GetDeadRecordResponse.SerializeToString,
+            ),
+            'DiscardDeadRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.DiscardDeadRecords,
+                    request_deserializer=thalweg_dot_v1_dot_queue__pb2.DiscardDeadRecordsRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_queue__pb2.DiscardDeadRecordsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -385,6 +441,87 @@ class QueueService(object):
             '/thalweg.v1.QueueService/RetryDeadRecords',
             thalweg_dot_v1_dot_queue__pb2.RetryDeadRecordsRequest.SerializeToString,
             thalweg_dot_v1_dot_queue__pb2.RetryDeadRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RedriveDeadLetters(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.QueueService/RedriveDeadLetters',
+            thalweg_dot_v1_dot_queue__pb2.RedriveDeadLettersRequest.SerializeToString,
+            thalweg_dot_v1_dot_queue__pb2.RedriveDeadLettersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetDeadRecord(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.QueueService/GetDeadRecord',
+            thalweg_dot_v1_dot_queue__pb2.GetDeadRecordRequest.SerializeToString,
+            thalweg_dot_v1_dot_queue__pb2.GetDeadRecordResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DiscardDeadRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.QueueService/DiscardDeadRecords',
+            thalweg_dot_v1_dot_queue__pb2.DiscardDeadRecordsRequest.SerializeToString,
+            thalweg_dot_v1_dot_queue__pb2.DiscardDeadRecordsResponse.FromString,
             options,
             channel_credentials,
             insecure,

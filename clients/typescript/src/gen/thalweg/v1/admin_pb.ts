@@ -2439,7 +2439,7 @@ export type RestoreStoredTopicsRequest = Message<"thalweg.v1.RestoreStoredTopics
   allowMissing: boolean;
 
   /**
-   * Restore a topic although records exceed its saved retention.ms or retention.bytes.
+   * Restore a topic although all records exceed its saved retention.ms or retention.bytes.
    *
    * @generated from field: bool allow_expiry = 11;
    */

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/delay.proto.
  */
 export const file_thalweg_v1_delay: GenFile = /*@__PURE__*/
-  fileDesc("ChZ0aGFsd2VnL3YxL2RlbGF5LnByb3RvEgp0aGFsd2VnLnYxIiYKFURlc2NyaWJlRGVsYXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJBChZEZXNjcmliZURlbGF5c1Jlc3BvbnNlEicKBnRvcGljcxgBIAMoCzIXLnRoYWx3ZWcudjEuVG9waWNEZWxheXMimgEKC1RvcGljRGVsYXlzEg0KBXRvcGljGAEgASgJEg8KB3JlY29yZHMYAiABKAQSDQoFYnl0ZXMYAyABKAQSGAoLbmV4dF9kdWVfbXMYBCABKANIAIgBARITCgtsYXRlbmVzc19tcxgFIAEoBBIdChV1bmRlbGl2ZXJhYmxlX3JlY29yZHMYBiABKARCDgoMX25leHRfZHVlX21zIn8KGUxpc3REZWxheWVkUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESCgoCaWQYAyABKAkSDQoFbGltaXQYBCABKA0SEgoKcGFnZV90b2tlbhgFIAEoCUIMCgpfcGFydGl0aW9uImEKGkxpc3REZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS50aGFsd2VnLnYxLkRlbGF5ZWRSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIowBCg1EZWxheWVkUmVjb3JkEgoKAmlkGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZkdWVfbXMYAyABKAMSEQoJc3RvcmVkX21zGAQgASgDEiIKBnJlY29yZBgFIAEoCzISLnRoYWx3ZWcudjEuUmVjb3JkEhUKDXVuZGVsaXZlcmFibGUYBiABKAgigwEKG0NhbmNlbERlbGF5ZWRSZWNvcmRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRILCgNpZHMYAiADKAkSCwoDYWxsGAMgASgIEhUKDXVuZGVsaXZlcmFibGUYBCABKAgSFgoJcGFydGl0aW9uGAUgASgFSACIAQFCDAoKX3BhcnRpdGlvbiJDChxDYW5jZWxEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoBBIQCgh0b29fbGF0ZRgCIAEoBDK3AgoMRGVsYXlTZXJ2aWNlElcKDkRlc2NyaWJlRGVsYXlzEiEudGhhbHdlZy52MS5EZXNjcmliZURlbGF5c1JlcXVlc3QaIi50aGFsd2VnLnYxLkRlc2NyaWJlRGVsYXlzUmVzcG9uc2USYwoSTGlzdERlbGF5ZWRSZWNvcmRzEiUudGhhbHdlZy52MS5MaXN0RGVsYXllZFJlY29yZHNSZXF1ZXN0GiYudGhhbHdlZy52MS5MaXN0RGVsYXllZFJlY29yZHNSZXNwb25zZRJpChRDYW5jZWxEZWxheWVkUmVjb3JkcxInLnRoYWx3ZWcudjEuQ2FuY2VsRGVsYXllZFJlY29yZHNSZXF1ZXN0GigudGhhbHdlZy52MS5DYW5jZWxEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlQloKDmRldi50aGFsd2VnLnYxQgpEZWxheVByb3RvUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
+  fileDesc("ChZ0aGFsd2VnL3YxL2RlbGF5LnByb3RvEgp0aGFsd2VnLnYxIiYKFURlc2NyaWJlRGVsYXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJBChZEZXNjcmliZURlbGF5c1Jlc3BvbnNlEicKBnRvcGljcxgBIAMoCzIXLnRoYWx3ZWcudjEuVG9waWNEZWxheXMimgEKC1RvcGljRGVsYXlzEg0KBXRvcGljGAEgASgJEg8KB3JlY29yZHMYAiABKAQSDQoFYnl0ZXMYAyABKAQSGAoLbmV4dF9kdWVfbXMYBCABKANIAIgBARITCgtsYXRlbmVzc19tcxgFIAEoBBIdChV1bmRlbGl2ZXJhYmxlX3JlY29yZHMYBiABKARCDgoMX25leHRfZHVlX21zIn8KGUxpc3REZWxheWVkUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESCgoCaWQYAyABKAkSDQoFbGltaXQYBCABKA0SEgoKcGFnZV90b2tlbhgFIAEoCUIMCgpfcGFydGl0aW9uImEKGkxpc3REZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS50aGFsd2VnLnYxLkRlbGF5ZWRSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIowBCg1EZWxheWVkUmVjb3JkEgoKAmlkGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZkdWVfbXMYAyABKAMSEQoJc3RvcmVkX21zGAQgASgDEiIKBnJlY29yZBgFIAEoCzISLnRoYWx3ZWcudjEuUmVjb3JkEhUKDXVuZGVsaXZlcmFibGUYBiABKAgigwEKG0NhbmNlbERlbGF5ZWRSZWNvcmRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRILCgNpZHMYAiADKAkSCwoDYWxsGAMgASgIEhUKDXVuZGVsaXZlcmFibGUYBCABKAgSFgoJcGFydGl0aW9uGAUgASgFSACIAQFCDAoKX3BhcnRpdGlvbiJDChxDYW5jZWxEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoBBIQCgh0b29fbGF0ZRgCIAEoBCKPAQofUmVzY2hlZHVsZURlbGF5ZWRSZWNvcmRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRILCgNpZHMYAiADKAkSFgoJcGFydGl0aW9uGAMgASgFSAGIAQESEgoIYWZ0ZXJfbXMYBCABKARIABIPCgVhdF9tcxgFIAEoA0gAQgUKA2R1ZUIMCgpfcGFydGl0aW9uIlkKIFJlc2NoZWR1bGVEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEhMKC3Jlc2NoZWR1bGVkGAEgASgEEhAKCHRvb19sYXRlGAIgASgEEg4KBmR1ZV9tcxgDIAEoAzKuAwoMRGVsYXlTZXJ2aWNlElcKDkRlc2NyaWJlRGVsYXlzEiEudGhhbHdlZy52MS5EZXNjcmliZURlbGF5c1JlcXVlc3QaIi50aGFsd2VnLnYxLkRlc2NyaWJlRGVsYXlzUmVzcG9uc2USYwoSTGlzdERlbGF5ZWRSZWNvcmRzEiUudGhhbHdlZy52MS5MaXN0RGVsYXllZFJlY29yZHNSZXF1ZXN0GiYudGhhbHdlZy52MS5MaXN0RGVsYXllZFJlY29yZHNSZXNwb25zZRJpChRDYW5jZWxEZWxheWVkUmVjb3JkcxInLnRoYWx3ZWcudjEuQ2FuY2VsRGVsYXllZFJlY29yZHNSZXF1ZXN0GigudGhhbHdlZy52MS5DYW5jZWxEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEnUKGFJlc2NoZWR1bGVEZWxheWVkUmVjb3JkcxIrLnRoYWx3ZWcudjEuUmVzY2hlZHVsZURlbGF5ZWRSZWNvcmRzUmVxdWVzdBosLnRoYWx3ZWcudjEuUmVzY2hlZHVsZURlbGF5ZWRSZWNvcmRzUmVzcG9uc2VCWgoOZGV2LnRoYWx3ZWcudjFCCkRlbGF5UHJvdG9QAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common]);
 
 /**
  * The topics to describe.
@@ -325,9 +325,103 @@ export const CancelDelayedRecordsResponseSchema: GenMessage<CancelDelayedRecords
   messageDesc(file_thalweg_v1_delay, 7);
 
 /**
+ * The records to move, and their new time.
+ *
+ * @generated from message thalweg.v1.RescheduleDelayedRecordsRequest
+ */
+export type RescheduleDelayedRecordsRequest = Message<"thalweg.v1.RescheduleDelayedRecordsRequest"> & {
+  /**
+   * The topic's name.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * All records with one of these ids. At most 1,000. More than 10,000 records or 4 MiB can be refused.
+   *
+   * @generated from field: repeated string ids = 2;
+   */
+  ids: string[];
+
+  /**
+   * Only those of this partition. The call then needs less work.
+   *
+   * @generated from field: optional int32 partition = 3;
+   */
+  partition?: number | undefined;
+
+  /**
+   * The new time, at most 366 days from now. Required.
+   *
+   * @generated from oneof thalweg.v1.RescheduleDelayedRecordsRequest.due
+   */
+  due: {
+    /**
+     * So many milliseconds from now, by the cluster's clock.
+     *
+     * @generated from field: uint64 after_ms = 4;
+     */
+    value: bigint;
+    case: "afterMs";
+  } | {
+    /**
+     * This time, in milliseconds since the Unix epoch. Records with a time in the past are due at once.
+     *
+     * @generated from field: int64 at_ms = 5;
+     */
+    value: bigint;
+    case: "atMs";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message thalweg.v1.RescheduleDelayedRecordsRequest.
+ * Use `create(RescheduleDelayedRecordsRequestSchema)` to create a new message.
+ */
+export const RescheduleDelayedRecordsRequestSchema: GenMessage<RescheduleDelayedRecordsRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_delay, 8);
+
+/**
+ * The result of a rescheduling. Both counts are 0 if no such record waits, for example because it is delivered.
+ *
+ * @generated from message thalweg.v1.RescheduleDelayedRecordsResponse
+ */
+export type RescheduleDelayedRecordsResponse = Message<"thalweg.v1.RescheduleDelayedRecordsResponse"> & {
+  /**
+   * The number of records that have the new time.
+   *
+   * @generated from field: uint64 rescheduled = 1;
+   */
+  rescheduled: bigint;
+
+  /**
+   * The number of records whose delivery has begun. They keep their time.
+   *
+   * @generated from field: uint64 too_late = 2;
+   */
+  tooLate: bigint;
+
+  /**
+   * The new time, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: int64 due_ms = 3;
+   */
+  dueMs: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.RescheduleDelayedRecordsResponse.
+ * Use `create(RescheduleDelayedRecordsResponseSchema)` to create a new message.
+ */
+export const RescheduleDelayedRecordsResponseSchema: GenMessage<RescheduleDelayedRecordsResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_delay, 9);
+
+/**
  * Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
- * once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
- * order of their times, and those with equal times in the order of their writes.
+ * once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+ * `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+ * those with equal times in the order of their writes.
  *
  * Any broker accepts every call.
  * Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -367,6 +461,18 @@ export const DelayService: GenService<{
     methodKind: "unary";
     input: typeof CancelDelayedRecordsRequestSchema;
     output: typeof CancelDelayedRecordsResponseSchema;
+  },
+  /**
+   * Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
+   * error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
+   * Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+   *
+   * @generated from rpc thalweg.v1.DelayService.RescheduleDelayedRecords
+   */
+  rescheduleDelayedRecords: {
+    methodKind: "unary";
+    input: typeof RescheduleDelayedRecordsRequestSchema;
+    output: typeof RescheduleDelayedRecordsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_thalweg_v1_delay, 0);

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/producer.proto.
  */
 export const file_thalweg_v1_producer: GenFile = /*@__PURE__*/
-  fileDesc("Chl0aGFsd2VnL3YxL3Byb2R1Y2VyLnByb3RvEgp0aGFsd2VnLnYxItwDCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKAVIAYgBARIoCgdyZWNvcmRzGAMgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIWCgxyZWNvcmRfYmF0Y2gYBCABKAxIABIeCgRhY2tzGAUgASgOMhAudGhhbHdlZy52MS5BY2tzEhIKCnRpbWVvdXRfbXMYBiABKA0SLAoLY29tcHJlc3Npb24YByABKA4yFy50aGFsd2VnLnYxLkNvbXByZXNzaW9uEiQKB3JvdXRpbmcYCCABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSLgoIcHJvZHVjZXIYCSABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VyU2VxdWVuY2USGAoQdHJhbnNhY3Rpb25hbF9pZBgKIAEoCRIQCgh0b3BpY19pZBgLIAEoDBIgCgVkZWxheRgMIAEoCzIRLnRoYWx3ZWcudjEuRGVsYXkSHAoPZXhwZWN0ZWRfb2Zmc2V0GA0gASgDSAKIAQESEAoId3JpdGVfaWQYDiABKAlCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXQiPwoFRGVsYXkSEgoIYWZ0ZXJfbXMYASABKARIABIPCgVhdF9tcxgCIAEoA0gAEgoKAmlkGAMgASgJQgUKA2R1ZSJRChBQcm9kdWNlclNlcXVlbmNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFEhAKCHNlcXVlbmNlGAMgASgFIn8KD1Byb2R1Y2VSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkudGhhbHdlZy52MS5Qcm9kdWNlUmVzdWx0Ei0KCXBvc2l0aW9ucxgCIAMoCzIaLnRoYWx3ZWcudjEuUmVjb3JkUG9zaXRpb24SEQoJZGVsYXlfaWRzGAMgAygJIvwBCg1Qcm9kdWNlUmVzdWx0EhEKCXBhcnRpdGlvbhgBIAEoBRITCgtiYXNlX29mZnNldBgCIAEoAxITCgtsYXN0X29mZnNldBgDIAEoAxIaChJsb2dfYXBwZW5kX3RpbWVfbXMYBCABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgFIAEoAxIRCglkdXBsaWNhdGUYBiABKAgSKgoKZHVyYWJpbGl0eRgHIAEoCzIWLnRoYWx3ZWcudjEuRHVyYWJpbGl0eRIgCgVlcnJvchgIIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISFwoPZGVsYXlfaWRfcHJlZml4GAkgASgJIkUKCkR1cmFiaWxpdHkSEAoIcmVwbGljYXMYASABKAUSDwoHZnN5bmNlZBgCIAEoCBIUCgxsZWFkZXJfZXBvY2gYAyABKAUiMwoOUmVjb3JkUG9zaXRpb24SEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAyK9AQoUUHJvZHVjZVN0cmVhbVJlcXVlc3QSFgoOY29ycmVsYXRpb25faWQYASABKAQSKwoHcHJvZHVjZRgCIAEoCzIaLnRoYWx3ZWcudjEuUHJvZHVjZVJlcXVlc3QSLwoNdHJhY2VfY29udGV4dBgDIAEoCzIYLnRoYWx3ZWcudjEuVHJhY2VDb250ZXh0Ei8KBmNvbW1pdBgEIAEoCzIfLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbUNvbW1pdCJ+ChNQcm9kdWNlU3RyZWFtQ29tbWl0EhgKEHRyYW5zYWN0aW9uYWxfaWQYASABKAkSEwoLcHJvZHVjZXJfaWQYAiABKAMSFgoOcHJvZHVjZXJfZXBvY2gYAyABKAUSIAoYbmV4dF90cmFuc2FjdGlvbl9mb2xsb3dzGAQgASgIIoABChVQcm9kdWNlU3RyZWFtUmVzcG9uc2USMQoGb3BlbmVkGAEgASgLMh8udGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtT3BlbmVkSAASKwoDYWNrGAIgASgLMhwudGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtQWNrSABCBwoFZXZlbnQirwEKE1Byb2R1Y2VTdHJlYW1PcGVuZWQSGwoTbWF4X2luX2ZsaWdodF9ieXRlcxgBIAEoBBIZChFtYXhfcmVxdWVzdF9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2NvbW1pdHMYAyABKAgSIAoYYWNjZXB0c19uZXh0X3RyYW5zYWN0aW9uGAQgASgIEiUKHWFjY2VwdHNfZGVsYXlzX2FuZF9jb25kaXRpb25zGAUgASgIIsYBChBQcm9kdWNlU3RyZWFtQWNrEhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEi8KCHJlc3BvbnNlGAIgASgLMhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2VIABIiCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3JIABI6ChBuZXh0X3RyYW5zYWN0aW9uGAQgASgLMiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZUIJCgdvdXRjb21lIskBChNJbml0UHJvZHVjZXJSZXF1ZXN0EhgKC3Byb2R1Y2VyX2lkGAEgASgDSACIAQESGwoOcHJvZHVjZXJfZXBvY2gYAiABKAVIAYgBARIYChB0cmFuc2FjdGlvbmFsX2lkGAMgASgJEiMKFnRyYW5zYWN0aW9uX3RpbWVvdXRfbXMYBCABKA1IAogBAUIOCgxfcHJvZHVjZXJfaWRCEQoPX3Byb2R1Y2VyX2Vwb2NoQhkKF190cmFuc2FjdGlvbl90aW1lb3V0X21zIkMKFEluaXRQcm9kdWNlclJlc3BvbnNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFKkoKBEFja3MSFAoQQUNLU19VTlNQRUNJRklFRBAAEg0KCUFDS1NfTk9ORRABEg8KC0FDS1NfTEVBREVSEAISDAoIQUNLU19BTEwQAzKCAgoPUHJvZHVjZXJTZXJ2aWNlEkIKB1Byb2R1Y2USGi50aGFsd2VnLnYxLlByb2R1Y2VSZXF1ZXN0GhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2USWAoNUHJvZHVjZVN0cmVhbRIgLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbVJlcXVlc3QaIS50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1SZXNwb25zZSgBMAESUQoMSW5pdFByb2R1Y2VyEh8udGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXF1ZXN0GiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZUJOCg5kZXYudGhhbHdlZy52MVABWjpnaXRodWIuY29tL3RoYWx3ZWctZGV2L3RoYWx3ZWcvZ2VuL2dvL3RoYWx3ZWcvdjE7dGhhbHdlZ3YxYgZwcm90bzM", [file_thalweg_v1_common, file_thalweg_v1_trace]);
+  fileDesc("Chl0aGFsd2VnL3YxL3Byb2R1Y2VyLnByb3RvEgp0aGFsd2VnLnYxItwDCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKAVIAYgBARIoCgdyZWNvcmRzGAMgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIWCgxyZWNvcmRfYmF0Y2gYBCABKAxIABIeCgRhY2tzGAUgASgOMhAudGhhbHdlZy52MS5BY2tzEhIKCnRpbWVvdXRfbXMYBiABKA0SLAoLY29tcHJlc3Npb24YByABKA4yFy50aGFsd2VnLnYxLkNvbXByZXNzaW9uEiQKB3JvdXRpbmcYCCABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSLgoIcHJvZHVjZXIYCSABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VyU2VxdWVuY2USGAoQdHJhbnNhY3Rpb25hbF9pZBgKIAEoCRIQCgh0b3BpY19pZBgLIAEoDBIgCgVkZWxheRgMIAEoCzIRLnRoYWx3ZWcudjEuRGVsYXkSHAoPZXhwZWN0ZWRfb2Zmc2V0GA0gASgDSAKIAQESEAoId3JpdGVfaWQYDiABKAlCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXQiPwoFRGVsYXkSEgoIYWZ0ZXJfbXMYASABKARIABIPCgVhdF9tcxgCIAEoA0gAEgoKAmlkGAMgASgJQgUKA2R1ZSJRChBQcm9kdWNlclNlcXVlbmNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFEhAKCHNlcXVlbmNlGAMgASgFIn8KD1Byb2R1Y2VSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkudGhhbHdlZy52MS5Qcm9kdWNlUmVzdWx0Ei0KCXBvc2l0aW9ucxgCIAMoCzIaLnRoYWx3ZWcudjEuUmVjb3JkUG9zaXRpb24SEQoJZGVsYXlfaWRzGAMgAygJIqECCg1Qcm9kdWNlUmVzdWx0EhEKCXBhcnRpdGlvbhgBIAEoBRITCgtiYXNlX29mZnNldBgCIAEoAxITCgtsYXN0X29mZnNldBgDIAEoAxIaChJsb2dfYXBwZW5kX3RpbWVfbXMYBCABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgFIAEoAxIRCglkdXBsaWNhdGUYBiABKAgSKgoKZHVyYWJpbGl0eRgHIAEoCzIWLnRoYWx3ZWcudjEuRHVyYWJpbGl0eRIgCgVlcnJvchgIIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISFwoPZGVsYXlfaWRfcHJlZml4GAkgASgJEiMKB3JlcGVhdHMYCiADKAsyEi50aGFsd2VnLnYxLlJlcGVhdCInCgZSZXBlYXQSDQoFaW5kZXgYASABKA0SDgoGb2Zmc2V0GAIgASgDIkUKCkR1cmFiaWxpdHkSEAoIcmVwbGljYXMYASABKAUSDwoHZnN5bmNlZBgCIAEoCBIUCgxsZWFkZXJfZXBvY2gYAyABKAUiQwoOUmVjb3JkUG9zaXRpb24SEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIOCgZyZXBlYXQYAyABKAgivQEKFFByb2R1Y2VTdHJlYW1SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEisKB3Byb2R1Y2UYAiABKAsyGi50aGFsd2VnLnYxLlByb2R1Y2VSZXF1ZXN0Ei8KDXRyYWNlX2NvbnRleHQYAyABKAsyGC50aGFsd2VnLnYxLlRyYWNlQ29udGV4dBIvCgZjb21taXQYBCABKAsyHy50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1Db21taXQifgoTUHJvZHVjZVN0cmVhbUNvbW1pdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJEhMKC3Byb2R1Y2VyX2lkGAIgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAMgASgFEiAKGG5leHRfdHJhbnNhY3Rpb25fZm9sbG93cxgEIAEoCCKAAQoVUHJvZHVjZVN0cmVhbVJlc3BvbnNlEjEKBm9wZW5lZBgBIAEoCzIfLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbU9wZW5lZEgAEisKA2FjaxgCIAEoCzIcLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbUFja0gAQgcKBWV2ZW50IswBChNQcm9kdWNlU3RyZWFtT3BlbmVkEhsKE21heF9pbl9mbGlnaHRfYnl0ZXMYASABKAQSGQoRbWF4X3JlcXVlc3RfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19jb21taXRzGAMgASgIEiAKGGFjY2VwdHNfbmV4dF90cmFuc2FjdGlvbhgEIAEoCBIlCh1hY2NlcHRzX2RlbGF5c19hbmRfY29uZGl0aW9ucxgFIAEoCBIbChNhY2NlcHRzX21lc3NhZ2VfaWRzGAYgASgIIsYBChBQcm9kdWNlU3RyZWFtQWNrEhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEi8KCHJlc3BvbnNlGAIgASgLMhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2VIABIiCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3JIABI6ChBuZXh0X3RyYW5zYWN0aW9uGAQgASgLMiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZUIJCgdvdXRjb21lIskBChNJbml0UHJvZHVjZXJSZXF1ZXN0EhgKC3Byb2R1Y2VyX2lkGAEgASgDSACIAQESGwoOcHJvZHVjZXJfZXBvY2gYAiABKAVIAYgBARIYChB0cmFuc2FjdGlvbmFsX2lkGAMgASgJEiMKFnRyYW5zYWN0aW9uX3RpbWVvdXRfbXMYBCABKA1IAogBAUIOCgxfcHJvZHVjZXJfaWRCEQoPX3Byb2R1Y2VyX2Vwb2NoQhkKF190cmFuc2FjdGlvbl90aW1lb3V0X21zIkMKFEluaXRQcm9kdWNlclJlc3BvbnNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFKkoKBEFja3MSFAoQQUNLU19VTlNQRUNJRklFRBAAEg0KCUFDS1NfTk9ORRABEg8KC0FDS1NfTEVBREVSEAISDAoIQUNLU19BTEwQAzKCAgoPUHJvZHVjZXJTZXJ2aWNlEkIKB1Byb2R1Y2USGi50aGFsd2VnLnYxLlByb2R1Y2VSZXF1ZXN0GhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2USWAoNUHJvZHVjZVN0cmVhbRIgLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbVJlcXVlc3QaIS50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1SZXNwb25zZSgBMAESUQoMSW5pdFByb2R1Y2VyEh8udGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXF1ZXN0GiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZUJOCg5kZXYudGhhbHdlZy52MVABWjpnaXRodWIuY29tL3RoYWx3ZWctZGV2L3RoYWx3ZWcvZ2VuL2dvL3RoYWx3ZWcvdjE7dGhhbHdlZ3YxYgZwcm90bzM", [file_thalweg_v1_common, file_thalweg_v1_trace]);
 
 /**
  * One write to one topic.
@@ -31,8 +31,8 @@ export type ProduceRequest = Message<"thalweg.v1.ProduceRequest"> & {
 
   /**
    * The partition. Absent, for plain records: records with a key go to the partition that murmur2 of the key
-   * gives; for records without a key the broker chooses one partition for the whole request. Required with
-   * record_batch.
+   * gives; for records without a key the broker chooses one partition for the whole request, unless they have a
+   * message id, which then counts as the key. Required with record_batch.
    *
    * @generated from field: optional int32 partition = 2;
    */
@@ -54,7 +54,7 @@ export type ProduceRequest = Message<"thalweg.v1.ProduceRequest"> & {
   } | {
     /**
      * Exactly one record batch in Kafka's format v2 (magic 2), with base offset 0. The broker stores the
-     * batch unchanged.
+     * batch unchanged, unless it has message ids.
      *
      * @generated from field: bytes record_batch = 4;
      */
@@ -265,7 +265,7 @@ export type ProduceResponse = Message<"thalweg.v1.ProduceResponse"> & {
 
   /**
    * With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
-   * stored.
+   * stored. Without a producer, records that a header has delayed (`delay.header.enable`) have their ids here too.
    *
    * @generated from field: repeated string delay_ids = 3;
    */
@@ -350,6 +350,15 @@ export type ProduceResult = Message<"thalweg.v1.ProduceResult"> & {
    * @generated from field: string delay_id_prefix = 9;
    */
   delayIdPrefix: string;
+
+  /**
+   * The records that were not stored, because their header `thalweg-message-id` repeats an id within the
+   * topic's dedup.window.ms. Sorted by index. Their own offsets stay empty. If the whole batch repeats an
+   * earlier one, base_offset and last_offset are those of the earlier batch.
+   *
+   * @generated from field: repeated thalweg.v1.Repeat repeats = 10;
+   */
+  repeats: Repeat[];
 };
 
 /**
@@ -358,6 +367,34 @@ export type ProduceResult = Message<"thalweg.v1.ProduceResult"> & {
  */
 export const ProduceResultSchema: GenMessage<ProduceResult> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_producer, 4);
+
+/**
+ * A record whose message id the partition has already.
+ *
+ * @generated from message thalweg.v1.Repeat
+ */
+export type Repeat = Message<"thalweg.v1.Repeat"> & {
+  /**
+   * The record's index among the request's records for this partition.
+   *
+   * @generated from field: uint32 index = 1;
+   */
+  index: number;
+
+  /**
+   * The offset of the first record with this id.
+   *
+   * @generated from field: int64 offset = 2;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.Repeat.
+ * Use `create(RepeatSchema)` to create a new message.
+ */
+export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_producer, 5);
 
 /**
  * How safely an acknowledged batch is stored.
@@ -392,7 +429,7 @@ export type Durability = Message<"thalweg.v1.Durability"> & {
  * Use `create(DurabilitySchema)` to create a new message.
  */
 export const DurabilitySchema: GenMessage<Durability> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 5);
+  messageDesc(file_thalweg_v1_producer, 6);
 
 /**
  * The position of one record.
@@ -413,6 +450,13 @@ export type RecordPosition = Message<"thalweg.v1.RecordPosition"> & {
    * @generated from field: int64 offset = 2;
    */
   offset: bigint;
+
+  /**
+   * Whether the record repeats a message id, and was not stored. `offset` is then that of the first record.
+   *
+   * @generated from field: bool repeat = 3;
+   */
+  repeat: boolean;
 };
 
 /**
@@ -420,7 +464,7 @@ export type RecordPosition = Message<"thalweg.v1.RecordPosition"> & {
  * Use `create(RecordPositionSchema)` to create a new message.
  */
 export const RecordPositionSchema: GenMessage<RecordPosition> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 6);
+  messageDesc(file_thalweg_v1_producer, 7);
 
 /**
  * One request on a stream.
@@ -468,7 +512,7 @@ export type ProduceStreamRequest = Message<"thalweg.v1.ProduceStreamRequest"> & 
  * Use `create(ProduceStreamRequestSchema)` to create a new message.
  */
 export const ProduceStreamRequestSchema: GenMessage<ProduceStreamRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 7);
+  messageDesc(file_thalweg_v1_producer, 8);
 
 /**
  * The transaction to commit.
@@ -515,7 +559,7 @@ export type ProduceStreamCommit = Message<"thalweg.v1.ProduceStreamCommit"> & {
  * Use `create(ProduceStreamCommitSchema)` to create a new message.
  */
 export const ProduceStreamCommitSchema: GenMessage<ProduceStreamCommit> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 8);
+  messageDesc(file_thalweg_v1_producer, 9);
 
 /**
  * One message from the server.
@@ -552,7 +596,7 @@ export type ProduceStreamResponse = Message<"thalweg.v1.ProduceStreamResponse"> 
  * Use `create(ProduceStreamResponseSchema)` to create a new message.
  */
 export const ProduceStreamResponseSchema: GenMessage<ProduceStreamResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 9);
+  messageDesc(file_thalweg_v1_producer, 10);
 
 /**
  * The limits of this stream.
@@ -596,6 +640,13 @@ export type ProduceStreamOpened = Message<"thalweg.v1.ProduceStreamOpened"> & {
    * @generated from field: bool accepts_delays_and_conditions = 5;
    */
   acceptsDelaysAndConditions: boolean;
+
+  /**
+   * Whether the server knows the record header `thalweg-message-id`. Otherwise it stores repeats.
+   *
+   * @generated from field: bool accepts_message_ids = 6;
+   */
+  acceptsMessageIds: boolean;
 };
 
 /**
@@ -603,7 +654,7 @@ export type ProduceStreamOpened = Message<"thalweg.v1.ProduceStreamOpened"> & {
  * Use `create(ProduceStreamOpenedSchema)` to create a new message.
  */
 export const ProduceStreamOpenedSchema: GenMessage<ProduceStreamOpened> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 10);
+  messageDesc(file_thalweg_v1_producer, 11);
 
 /**
  * The answer to one request.
@@ -654,7 +705,7 @@ export type ProduceStreamAck = Message<"thalweg.v1.ProduceStreamAck"> & {
  * Use `create(ProduceStreamAckSchema)` to create a new message.
  */
 export const ProduceStreamAckSchema: GenMessage<ProduceStreamAck> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 11);
+  messageDesc(file_thalweg_v1_producer, 12);
 
 /**
  * Asks for a producer id and epoch.
@@ -700,7 +751,7 @@ export type InitProducerRequest = Message<"thalweg.v1.InitProducerRequest"> & {
  * Use `create(InitProducerRequestSchema)` to create a new message.
  */
 export const InitProducerRequestSchema: GenMessage<InitProducerRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 12);
+  messageDesc(file_thalweg_v1_producer, 13);
 
 /**
  * A producer's identity.
@@ -728,7 +779,7 @@ export type InitProducerResponse = Message<"thalweg.v1.InitProducerResponse"> & 
  * Use `create(InitProducerResponseSchema)` to create a new message.
  */
 export const InitProducerResponseSchema: GenMessage<InitProducerResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 13);
+  messageDesc(file_thalweg_v1_producer, 14);
 
 /**
  * The condition for the answer to a produce request.

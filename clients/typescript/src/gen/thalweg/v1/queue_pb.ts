@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/queue.proto.
  */
 export const file_thalweg_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChZ0aGFsd2VnL3YxL3F1ZXVlLnByb3RvEgp0aGFsd2VnLnYxIoMBCgtXb3JrUmVxdWVzdBIkCgVzdGFydBgBIAEoCzIVLnRoYWx3ZWcudjEuV29ya1N0YXJ0Eg4KBmNyZWRpdBgCIAEoDRIrCgtzZXR0bGVtZW50cxgDIAMoCzIWLnRoYWx3ZWcudjEuU2V0dGxlbWVudBIRCglzZXR0bGVfaWQYBCABKAQiYgoJV29ya1N0YXJ0EhAKCGdyb3VwX2lkGAEgASgJEg4KBnRvcGljcxgCIAMoCRIRCgljbGllbnRfaWQYAyABKAkSFAoHbG9ja19tcxgEIAEoDUgAiAEBQgoKCF9sb2NrX21zIpwBCgxXb3JrUmVzcG9uc2USKgoHc3RhcnRlZBgBIAEoCzIXLnRoYWx3ZWcudjEuV29ya1N0YXJ0ZWRIABIrCglkZWxpdmVyZWQYAiABKAsyFi50aGFsd2VnLnYxLkRlbGl2ZXJpZXNIABIqCgdzZXR0bGVkGAMgASgLMhcudGhhbHdlZy52MS5Xb3JrU2V0dGxlZEgAQgcKBWV2ZW50IjgKC1dvcmtTdGFydGVkEhEKCXdvcmtlcl9pZBgBIAEoCRIWCg5taXNzaW5nX3RvcGljcxgCIAMoCSI2CgpEZWxpdmVyaWVzEigKCmRlbGl2ZXJpZXMYASADKAsyFC50aGFsd2VnLnYxLkRlbGl2ZXJ5Im8KC1dvcmtTZXR0bGVkEhEKCXNldHRsZV9pZBgBIAEoBBIrCghmYWlsdXJlcxgCIAMoCzIZLnRoYWx3ZWcudjEuU2V0dGxlRmFpbHVyZRIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IipQEKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIjCgdyZWNvcmRzGAMgAygLMhIudGhhbHdlZy52MS5SZWNvcmQSDwoHbG9ja19pZBgEIAEoBhIPCgdsb2NrX21zGAUgASgNEhYKDmRlbGl2ZXJ5X2NvdW50GAYgASgNEhgKEGlzX2xhc3RfZGVsaXZlcnkYByABKAgi2QEKClNldHRsZW1lbnQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxIYCgtsYXN0X29mZnNldBgEIAEoA0gAiAEBEg8KB2xvY2tfaWQYBSABKAYSJAoHb3V0Y29tZRgGIAEoDjITLnRoYWx3ZWcudjEuT3V0Y29tZRIYCgtkdXJhdGlvbl9tcxgHIAEoDUgBiAEBEg4KBnJlYXNvbhgIIAEoCUIOCgxfbGFzdF9vZmZzZXRCDgoMX2R1cmF0aW9uX21zIkAKDVNldHRsZUZhaWx1cmUSDQoFaW5kZXgYASABKA0SIAoFZXJyb3IYAiABKAsyES50aGFsd2VnLnYxLkVycm9yIs4BCg5SZWNlaXZlUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRIOCgZ0b3BpY3MYAiADKAkSGAoLbWF4X3JlY29yZHMYAyABKA1IAIgBARIWCgltYXhfYnl0ZXMYBCABKA1IAYgBARIYCgttYXhfd2FpdF9tcxgFIAEoDUgCiAEBEhQKB2xvY2tfbXMYBiABKA1IA4gBAUIOCgxfbWF4X3JlY29yZHNCDAoKX21heF9ieXRlc0IOCgxfbWF4X3dhaXRfbXNCCgoIX2xvY2tfbXMiOwoPUmVjZWl2ZVJlc3BvbnNlEigKCmRlbGl2ZXJpZXMYASADKAsyFC50aGFsd2VnLnYxLkRlbGl2ZXJ5Ik4KDVNldHRsZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSKwoLc2V0dGxlbWVudHMYAiADKAsyFi50aGFsd2VnLnYxLlNldHRsZW1lbnQiPQoOU2V0dGxlUmVzcG9uc2USKwoIZmFpbHVyZXMYASADKAsyGS50aGFsd2VnLnYxLlNldHRsZUZhaWx1cmUitAEKFUNvbmZpZ3VyZVF1ZXVlUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRI3CgNzZXQYAiADKAsyKi50aGFsd2VnLnYxLkNvbmZpZ3VyZVF1ZXVlUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiRAoWQ29uZmlndXJlUXVldWVSZXNwb25zZRIqCghzZXR0aW5ncxgBIAMoCzIYLnRoYWx3ZWcudjEuUXVldWVTZXR0aW5nIk8KDFF1ZXVlU2V0dGluZxIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJEhUKDWlzX292ZXJyaWRkZW4YAyABKAgSCwoDZG9jGAQgASgJIj8KFERlc2NyaWJlUXVldWVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEhUKDXNldHRpbmdzX29ubHkYAiABKAgixwEKFURlc2NyaWJlUXVldWVSZXNwb25zZRIQCghncm91cF9pZBgBIAEoCRIqCghzZXR0aW5ncxgCIAMoCzIYLnRoYWx3ZWcudjEuUXVldWVTZXR0aW5nEigKB3dvcmtlcnMYAyADKAsyFy50aGFsd2VnLnYxLlF1ZXVlV29ya2VyEi4KCnBhcnRpdGlvbnMYBCADKAsyGi50aGFsd2VnLnYxLlF1ZXVlUGFydGl0aW9uEhYKDmNvb3JkaW5hdG9yX2lkGAUgASgFIncKC1F1ZXVlV29ya2VyEhEKCXdvcmtlcl9pZBgBIAEoCRIRCgljbGllbnRfaWQYAiABKAkSDAoEaG9zdBgDIAEoCRIOCgZ0b3BpY3MYBCADKAkSDgoGbG9ja2VkGAUgASgDEhQKDG1lbWJlcl9lcG9jaBgGIAEoBSLMAgoOUXVldWVQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhkKDHN0YXJ0X29mZnNldBgDIAEoA0gAiAEBEg8KB3dhaXRpbmcYBCABKAMSDgoGbG9ja2VkGAUgASgDEhAKCHJldHJ5aW5nGAYgASgDEgwKBGRlYWQYByABKAMSEAoIdW5jb3BpZWQYCCABKAMSEgoKZGVhZF90b3RhbBgJIAEoAxIaCg1vbGRlc3RfYWdlX21zGAogASgDSAGIAQESDwoHcHJvYmxlbRgLIAEoCRIWCg5zY2FubmVkX29mZnNldBgMIAEoAxIbCg5sb2dfZW5kX29mZnNldBgNIAEoA0gCiAEBQg8KDV9zdGFydF9vZmZzZXRCEAoOX29sZGVzdF9hZ2VfbXNCEQoPX2xvZ19lbmRfb2Zmc2V0IocBChZMaXN0RGVhZFJlY29yZHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEiYKBWFmdGVyGAQgASgLMhcudGhhbHdlZy52MS5EZWFkUmVjb3Jkc0IMCgpfcGFnZV9zaXplIlQKF0xpc3REZWFkUmVjb3Jkc1Jlc3BvbnNlEicKBnJhbmdlcxgBIAMoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHMSEAoIaGFzX21vcmUYAiABKAgijwEKC0RlYWRSZWNvcmRzEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSEwoLbGFzdF9vZmZzZXQYBCABKAMSFgoOZGVsaXZlcnlfY291bnQYBSABKA0SDgoGcmVhc29uGAYgASgJEhEKCWlzX2NvcGllZBgHIAEoCCKAAQoXUmV0cnlEZWFkUmVjb3Jkc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgFSACIAQESEwoGb2Zmc2V0GAQgASgDSAGIAQFCDAoKX3BhcnRpdGlvbkIJCgdfb2Zmc2V0IisKGFJldHJ5RGVhZFJlY29yZHNSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgDKoYBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABISCg5PVVRDT01FX0FDQ0VQVBABEhMKD09VVENPTUVfUkVMRUFTRRACEhIKDk9VVENPTUVfUkVKRUNUEAMSEQoNT1VUQ09NRV9SRU5FVxAEEhIKDk9VVENPTUVfUkVUVVJOEAUyvAQKDFF1ZXVlU2VydmljZRI9CgRXb3JrEhcudGhhbHdlZy52MS5Xb3JrUmVxdWVzdBoYLnRoYWx3ZWcudjEuV29ya1Jlc3BvbnNlKAEwARJCCgdSZWNlaXZlEhoudGhhbHdlZy52MS5SZWNlaXZlUmVxdWVzdBobLnRoYWx3ZWcudjEuUmVjZWl2ZVJlc3BvbnNlEj8KBlNldHRsZRIZLnRoYWx3ZWcudjEuU2V0dGxlUmVxdWVzdBoaLnRoYWx3ZWcudjEuU2V0dGxlUmVzcG9uc2USVwoOQ29uZmlndXJlUXVldWUSIS50aGFsd2VnLnYxLkNvbmZpZ3VyZVF1ZXVlUmVxdWVzdBoiLnRoYWx3ZWcudjEuQ29uZmlndXJlUXVldWVSZXNwb25zZRJUCg1EZXNjcmliZVF1ZXVlEiAudGhhbHdlZy52MS5EZXNjcmliZVF1ZXVlUmVxdWVzdBohLnRoYWx3ZWcudjEuRGVzY3JpYmVRdWV1ZVJlc3BvbnNlEloKD0xpc3REZWFkUmVjb3JkcxIiLnRoYWx3ZWcudjEuTGlzdERlYWRSZWNvcmRzUmVxdWVzdBojLnRoYWx3ZWcudjEuTGlzdERlYWRSZWNvcmRzUmVzcG9uc2USXQoQUmV0cnlEZWFkUmVjb3JkcxIjLnRoYWx3ZWcudjEuUmV0cnlEZWFkUmVjb3Jkc1JlcXVlc3QaJC50aGFsd2VnLnYxLlJldHJ5RGVhZFJlY29yZHNSZXNwb25zZUJOCg5kZXYudGhhbHdlZy52MVABWjpnaXRodWIuY29tL3RoYWx3ZWctZGV2L3RoYWx3ZWcvZ2VuL2dvL3RoYWx3ZWcvdjE7dGhhbHdlZ3YxYgZwcm90bzM", [file_thalweg_v1_common]);
+  fileDesc("ChZ0aGFsd2VnL3YxL3F1ZXVlLnByb3RvEgp0aGFsd2VnLnYxIoMBCgtXb3JrUmVxdWVzdBIkCgVzdGFydBgBIAEoCzIVLnRoYWx3ZWcudjEuV29ya1N0YXJ0Eg4KBmNyZWRpdBgCIAEoDRIrCgtzZXR0bGVtZW50cxgDIAMoCzIWLnRoYWx3ZWcudjEuU2V0dGxlbWVudBIRCglzZXR0bGVfaWQYBCABKAQiYgoJV29ya1N0YXJ0EhAKCGdyb3VwX2lkGAEgASgJEg4KBnRvcGljcxgCIAMoCRIRCgljbGllbnRfaWQYAyABKAkSFAoHbG9ja19tcxgEIAEoDUgAiAEBQgoKCF9sb2NrX21zIpwBCgxXb3JrUmVzcG9uc2USKgoHc3RhcnRlZBgBIAEoCzIXLnRoYWx3ZWcudjEuV29ya1N0YXJ0ZWRIABIrCglkZWxpdmVyZWQYAiABKAsyFi50aGFsd2VnLnYxLkRlbGl2ZXJpZXNIABIqCgdzZXR0bGVkGAMgASgLMhcudGhhbHdlZy52MS5Xb3JrU2V0dGxlZEgAQgcKBWV2ZW50IjgKC1dvcmtTdGFydGVkEhEKCXdvcmtlcl9pZBgBIAEoCRIWCg5taXNzaW5nX3RvcGljcxgCIAMoCSI2CgpEZWxpdmVyaWVzEigKCmRlbGl2ZXJpZXMYASADKAsyFC50aGFsd2VnLnYxLkRlbGl2ZXJ5Im8KC1dvcmtTZXR0bGVkEhEKCXNldHRsZV9pZBgBIAEoBBIrCghmYWlsdXJlcxgCIAMoCzIZLnRoYWx3ZWcudjEuU2V0dGxlRmFpbHVyZRIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IizQEKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIjCgdyZWNvcmRzGAMgAygLMhIudGhhbHdlZy52MS5SZWNvcmQSDwoHbG9ja19pZBgEIAEoBhIPCgdsb2NrX21zGAUgASgNEhYKDmRlbGl2ZXJ5X2NvdW50GAYgASgNEhgKEGlzX2xhc3RfZGVsaXZlcnkYByABKAgSFwoKdGltZW91dF9tcxgIIAEoDUgAiAEBQg0KC190aW1lb3V0X21zItkBCgpTZXR0bGVtZW50Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSGAoLbGFzdF9vZmZzZXQYBCABKANIAIgBARIPCgdsb2NrX2lkGAUgASgGEiQKB291dGNvbWUYBiABKA4yEy50aGFsd2VnLnYxLk91dGNvbWUSGAoLZHVyYXRpb25fbXMYByABKA1IAYgBARIOCgZyZWFzb24YCCABKAlCDgoMX2xhc3Rfb2Zmc2V0Qg4KDF9kdXJhdGlvbl9tcyJACg1TZXR0bGVGYWlsdXJlEg0KBWluZGV4GAEgASgNEiAKBWVycm9yGAIgASgLMhEudGhhbHdlZy52MS5FcnJvciLOAQoOUmVjZWl2ZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDgoGdG9waWNzGAIgAygJEhgKC21heF9yZWNvcmRzGAMgASgNSACIAQESFgoJbWF4X2J5dGVzGAQgASgNSAGIAQESGAoLbWF4X3dhaXRfbXMYBSABKA1IAogBARIUCgdsb2NrX21zGAYgASgNSAOIAQFCDgoMX21heF9yZWNvcmRzQgwKCl9tYXhfYnl0ZXNCDgoMX21heF93YWl0X21zQgoKCF9sb2NrX21zIjsKD1JlY2VpdmVSZXNwb25zZRIoCgpkZWxpdmVyaWVzGAEgAygLMhQudGhhbHdlZy52MS5EZWxpdmVyeSJOCg1TZXR0bGVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEisKC3NldHRsZW1lbnRzGAIgAygLMhYudGhhbHdlZy52MS5TZXR0bGVtZW50Ij0KDlNldHRsZVJlc3BvbnNlEisKCGZhaWx1cmVzGAEgAygLMhkudGhhbHdlZy52MS5TZXR0bGVGYWlsdXJlIsQBChVDb25maWd1cmVRdWV1ZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSNwoDc2V0GAIgAygLMioudGhhbHdlZy52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QuU2V0RW50cnkSDQoFdW5zZXQYAyADKAkSFQoNdmFsaWRhdGVfb25seRgEIAEoCBIOCgZ0b3BpY3MYFCADKAkaKgoIU2V0RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJUChZDb25maWd1cmVRdWV1ZVJlc3BvbnNlEioKCHNldHRpbmdzGAEgAygLMhgudGhhbHdlZy52MS5RdWV1ZVNldHRpbmcSDgoGdG9waWNzGBQgAygJIk8KDFF1ZXVlU2V0dGluZxIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJEhUKDWlzX292ZXJyaWRkZW4YAyABKAgSCwoDZG9jGAQgASgJIj8KFERlc2NyaWJlUXVldWVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEhUKDXNldHRpbmdzX29ubHkYAiABKAgi/AEKFURlc2NyaWJlUXVldWVSZXNwb25zZRIQCghncm91cF9pZBgBIAEoCRIqCghzZXR0aW5ncxgCIAMoCzIYLnRoYWx3ZWcudjEuUXVldWVTZXR0aW5nEigKB3dvcmtlcnMYAyADKAsyFy50aGFsd2VnLnYxLlF1ZXVlV29ya2VyEi4KCnBhcnRpdGlvbnMYBCADKAsyGi50aGFsd2VnLnYxLlF1ZXVlUGFydGl0aW9uEhYKDmNvb3JkaW5hdG9yX2lkGAUgASgFEhEKCWlzX3BhdXNlZBgGIAEoCBIUCgdiYWNrbG9nGBQgASgDSACIAQFCCgoIX2JhY2tsb2cidwoLUXVldWVXb3JrZXISEQoJd29ya2VyX2lkGAEgASgJEhEKCWNsaWVudF9pZBgCIAEoCRIMCgRob3N0GAMgASgJEg4KBnRvcGljcxgEIAMoCRIOCgZsb2NrZWQYBSABKAMSFAoMbWVtYmVyX2Vwb2NoGAYgASgFItgDCg5RdWV1ZVBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSGQoMc3RhcnRfb2Zmc2V0GAMgASgDSACIAQESDwoHd2FpdGluZxgEIAEoAxIOCgZsb2NrZWQYBSABKAMSEAoIcmV0cnlpbmcYBiABKAMSDAoEZGVhZBgHIAEoAxIQCgh1bmNvcGllZBgIIAEoAxISCgpkZWFkX3RvdGFsGAkgASgDEhoKDW9sZGVzdF9hZ2VfbXMYCiABKANIAYgBARIPCgdwcm9ibGVtGAsgASgJEhYKDnNjYW5uZWRfb2Zmc2V0GAwgASgDEhsKDmxvZ19lbmRfb2Zmc2V0GA0gASgDSAKIAQESGwoOYWNjZXB0ZWRfdG90YWwYDiABKANIA4gBARIaCg1yZXRyaWVkX3RvdGFsGA8gASgDSASIAQESGgoNZXhwaXJlZF90b3RhbBgQIAEoA0gFiAEBQg8KDV9zdGFydF9vZmZzZXRCEAoOX29sZGVzdF9hZ2VfbXNCEQoPX2xvZ19lbmRfb2Zmc2V0QhEKD19hY2NlcHRlZF90b3RhbEIQCg5fcmV0cmllZF90b3RhbEIQCg5fZXhwaXJlZF90b3RhbCKHAQoWTGlzdERlYWRSZWNvcmRzUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYWdlX3NpemUYAyABKA1IAIgBARImCgVhZnRlchgEIAEoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHNCDAoKX3BhZ2Vfc2l6ZSJtChdMaXN0RGVhZFJlY29yZHNSZXNwb25zZRInCgZyYW5nZXMYASADKAsyFy50aGFsd2VnLnYxLkRlYWRSZWNvcmRzEhAKCGhhc19tb3JlGAIgASgIEhcKD29ubHlfaW5fbGV0dGVycxgDIAEoAyKPAQoLRGVhZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxITCgtsYXN0X29mZnNldBgEIAEoAxIWCg5kZWxpdmVyeV9jb3VudBgFIAEoDRIOCgZyZWFzb24YBiABKAkSEQoJaXNfY29waWVkGAcgASgIIoABChdSZXRyeURlYWRSZWNvcmRzUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKAVIAIgBARITCgZvZmZzZXQYBCABKANIAYgBAUIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQiRAoYUmV0cnlEZWFkUmVjb3Jkc1Jlc3BvbnNlEg8KB3JlY29yZHMYASABKAMSFwoPb25seV9pbl9sZXR0ZXJzGAIgASgDIsgBChlSZWRyaXZlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoBUgAiAEBEhMKBm9mZnNldBgEIAEoA0gBiAEBEhcKD2luY2x1ZGVfdW5rbm93bhgFIAEoCBIrCgZyZXN1bWUYBiABKAsyGy50aGFsd2VnLnYxLlJlZHJpdmVQb3NpdGlvbkIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQivQEKGlJlZHJpdmVEZWFkTGV0dGVyc1Jlc3BvbnNlEg8KB3JlY29yZHMYASABKAMSEgoKdW52ZXJpZmllZBgCIAEoAxIPCgdza2lwcGVkGAMgASgDEioKB3JlZnVzZWQYBCADKAsyGS50aGFsd2VnLnYxLlJlZnVzZWRMZXR0ZXISKwoGcmVzdW1lGAUgASgLMhsudGhhbHdlZy52MS5SZWRyaXZlUG9zaXRpb24SEAoIdW5jb3BpZWQYBiABKAMiYgoPUmVkcml2ZVBvc2l0aW9uEhIKCnJlZHJpdmVfaWQYASABKAYSEAoIdG9waWNfaWQYAiABKAwSFAoMbmV4dF9vZmZzZXRzGAMgAygDEhMKC2VuZF9vZmZzZXRzGAQgAygDImkKDVJlZnVzZWRMZXR0ZXISEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISEwoLaXNfdW51c2FibGUYBCABKAgiWgoUR2V0RGVhZFJlY29yZFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAyJiChVHZXREZWFkUmVjb3JkUmVzcG9uc2USJQoEZGVhZBgBIAEoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHMSIgoGcmVjb3JkGAIgASgLMhIudGhhbHdlZy52MS5SZWNvcmQijwEKGURpc2NhcmREZWFkUmVjb3Jkc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgFSACIAQESEwoGb2Zmc2V0GAQgASgDSAGIAQESCwoDYWxsGAUgASgIQgwKCl9wYXJ0aXRpb25CCQoHX29mZnNldCItChpEaXNjYXJkRGVhZFJlY29yZHNSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgDKpoBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABISCg5PVVRDT01FX0FDQ0VQVBABEhMKD09VVENPTUVfUkVMRUFTRRACEhIKDk9VVENPTUVfUkVKRUNUEAMSEQoNT1VUQ09NRV9SRU5FVxAEEhIKDk9VVENPTUVfUkVUVVJOEAUSEgoOT1VUQ09NRV9TTk9PWkUQBjLcBgoMUXVldWVTZXJ2aWNlEj0KBFdvcmsSFy50aGFsd2VnLnYxLldvcmtSZXF1ZXN0GhgudGhhbHdlZy52MS5Xb3JrUmVzcG9uc2UoATABEkIKB1JlY2VpdmUSGi50aGFsd2VnLnYxLlJlY2VpdmVSZXF1ZXN0GhsudGhhbHdlZy52MS5SZWNlaXZlUmVzcG9uc2USPwoGU2V0dGxlEhkudGhhbHdlZy52MS5TZXR0bGVSZXF1ZXN0GhoudGhhbHdlZy52MS5TZXR0bGVSZXNwb25zZRJXCg5Db25maWd1cmVRdWV1ZRIhLnRoYWx3ZWcudjEuQ29uZmlndXJlUXVldWVSZXF1ZXN0GiIudGhhbHdlZy52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElQKDURlc2NyaWJlUXVldWUSIC50aGFsd2VnLnYxLkRlc2NyaWJlUXVldWVSZXF1ZXN0GiEudGhhbHdlZy52MS5EZXNjcmliZVF1ZXVlUmVzcG9uc2USWgoPTGlzdERlYWRSZWNvcmRzEiIudGhhbHdlZy52MS5MaXN0RGVhZFJlY29yZHNSZXF1ZXN0GiMudGhhbHdlZy52MS5MaXN0RGVhZFJlY29yZHNSZXNwb25zZRJdChBSZXRyeURlYWRSZWNvcmRzEiMudGhhbHdlZy52MS5SZXRyeURlYWRSZWNvcmRzUmVxdWVzdBokLnRoYWx3ZWcudjEuUmV0cnlEZWFkUmVjb3Jkc1Jlc3BvbnNlEmMKElJlZHJpdmVEZWFkTGV0dGVycxIlLnRoYWx3ZWcudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVxdWVzdBomLnRoYWx3ZWcudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USVAoNR2V0RGVhZFJlY29yZBIgLnRoYWx3ZWcudjEuR2V0RGVhZFJlY29yZFJlcXVlc3QaIS50aGFsd2VnLnYxLkdldERlYWRSZWNvcmRSZXNwb25zZRJjChJEaXNjYXJkRGVhZFJlY29yZHMSJS50aGFsd2VnLnYxLkRpc2NhcmREZWFkUmVjb3Jkc1JlcXVlc3QaJi50aGFsd2VnLnYxLkRpc2NhcmREZWFkUmVjb3Jkc1Jlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
 
 /**
  * One message from a worker. It can have several parts.
@@ -281,6 +281,14 @@ export type Delivery = Message<"thalweg.v1.Delivery"> & {
    * @generated from field: bool is_last_delivery = 7;
    */
   isLastDelivery: boolean;
+
+  /**
+   * The time until the queue's job timeout, in milliseconds. The worker should then cancel the work. One second
+   * later, the lock expires despite renewals. Absent: the queue has no job timeout.
+   *
+   * @generated from field: optional uint32 timeout_ms = 8;
+   */
+  timeoutMs?: number | undefined;
 };
 
 /**
@@ -340,7 +348,8 @@ export type Settlement = Message<"thalweg.v1.Settlement"> & {
 
   /**
    * In milliseconds. With OUTCOME_RELEASE: the pause, at most 24 h; default: by the queue's settings. With
-   * OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration.
+   * OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration. With
+   * OUTCOME_SNOOZE: the pause, at most 24 h; required.
    *
    * @generated from field: optional uint32 duration_ms = 7;
    */
@@ -548,6 +557,14 @@ export type ConfigureQueueRequest = Message<"thalweg.v1.ConfigureQueueRequest"> 
    * @generated from field: bool validate_only = 4;
    */
   validateOnly: boolean;
+
+  /**
+   * Topics that the queue reads from now on, besides those that it reads already. It then has a backlog before its
+   * first worker connects. They must exist. Needs the rights of a worker, and feature level 19.
+   *
+   * @generated from field: repeated string topics = 20;
+   */
+  topics: string[];
 };
 
 /**
@@ -569,6 +586,13 @@ export type ConfigureQueueResponse = Message<"thalweg.v1.ConfigureQueueResponse"
    * @generated from field: repeated thalweg.v1.QueueSetting settings = 1;
    */
   settings: QueueSetting[];
+
+  /**
+   * The topics of the request. A broker that is too old to add them leaves this empty.
+   *
+   * @generated from field: repeated string topics = 20;
+   */
+  topics: string[];
 };
 
 /**
@@ -688,6 +712,21 @@ export type DescribeQueueResponse = Message<"thalweg.v1.DescribeQueueResponse"> 
    * @generated from field: int32 coordinator_id = 5;
    */
   coordinatorId: number;
+
+  /**
+   * Whether the queue delivers nothing because of the setting share.paused.
+   *
+   * @generated from field: bool is_paused = 6;
+   */
+  isPaused: boolean;
+
+  /**
+   * The records that are waiting or locked: the number by which to scale the workers. Absent if it is not known: a
+   * leader does not answer, the queue reads no topic yet, or the caller may not describe all its topics.
+   *
+   * @generated from field: optional int64 backlog = 20;
+   */
+  backlog?: bigint | undefined;
 };
 
 /**
@@ -851,6 +890,28 @@ export type QueuePartition = Message<"thalweg.v1.QueuePartition"> & {
    * @generated from field: optional int64 log_end_offset = 13;
    */
   logEndOffset?: bigint | undefined;
+
+  /**
+   * How many records were accepted. This total and the next two are absent below feature level 19.
+   *
+   * @generated from field: optional int64 accepted_total = 14;
+   */
+  acceptedTotal?: bigint | undefined;
+
+  /**
+   * How many deliveries have failed, apart from those after which the record was dead.
+   *
+   * @generated from field: optional int64 retried_total = 15;
+   */
+  retriedTotal?: bigint | undefined;
+
+  /**
+   * How many records were deleted from the log before they were accepted or dead. Behind `scanned_offset`, each
+   * offset that retention or a trim deletes counts, and none that compaction deletes.
+   *
+   * @generated from field: optional int64 expired_total = 16;
+   */
+  expiredTotal?: bigint | undefined;
 };
 
 /**
@@ -921,6 +982,13 @@ export type ListDeadRecordsResponse = Message<"thalweg.v1.ListDeadRecordsRespons
    * @generated from field: bool has_more = 2;
    */
   hasMore: boolean;
+
+  /**
+   * On the first page: see RetryDeadRecordsResponse.only_in_letters.
+   *
+   * @generated from field: int64 only_in_letters = 3;
+   */
+  onlyInLetters: bigint;
 };
 
 /**
@@ -1047,6 +1115,14 @@ export type RetryDeadRecordsResponse = Message<"thalweg.v1.RetryDeadRecordsRespo
    * @generated from field: int64 records = 1;
    */
   records: bigint;
+
+  /**
+   * How many dead records only RedriveDeadLetters can send back, unless their letters have expired: those that are no
+   * longer listed, and those of an interrupted redrive.
+   *
+   * @generated from field: int64 only_in_letters = 2;
+   */
+  onlyInLetters: bigint;
 };
 
 /**
@@ -1055,6 +1131,343 @@ export type RetryDeadRecordsResponse = Message<"thalweg.v1.RetryDeadRecordsRespo
  */
 export const RetryDeadRecordsResponseSchema: GenMessage<RetryDeadRecordsResponse> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_queue, 24);
+
+/**
+ * One step of a redrive.
+ *
+ * @generated from message thalweg.v1.RedriveDeadLettersRequest
+ */
+export type RedriveDeadLettersRequest = Message<"thalweg.v1.RedriveDeadLettersRequest"> & {
+  /**
+   * The queue's id.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * Only the letters for records of this topic; empty: all topics.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Only those of this partition. Needs `topic`.
+   *
+   * @generated from field: optional int32 partition = 3;
+   */
+  partition?: number | undefined;
+
+  /**
+   * Only that of the record at this offset. Needs `partition`.
+   *
+   * @generated from field: optional int64 offset = 4;
+   */
+  offset?: bigint | undefined;
+
+  /**
+   * Also write letters whose records the queue does not remember, for example because the queue or the topic was
+   * created again. Their jobs may be done already.
+   *
+   * @generated from field: bool include_unknown = 5;
+   */
+  includeUnknown: boolean;
+
+  /**
+   * The `resume` of the previous answer. Absent: a new redrive.
+   *
+   * @generated from field: thalweg.v1.RedrivePosition resume = 6;
+   */
+  resume?: RedrivePosition | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.RedriveDeadLettersRequest.
+ * Use `create(RedriveDeadLettersRequestSchema)` to create a new message.
+ */
+export const RedriveDeadLettersRequestSchema: GenMessage<RedriveDeadLettersRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 25);
+
+/**
+ * The result of one step of a redrive.
+ *
+ * @generated from message thalweg.v1.RedriveDeadLettersResponse
+ */
+export type RedriveDeadLettersResponse = Message<"thalweg.v1.RedriveDeadLettersResponse"> & {
+  /**
+   * How many letters were written to their topics.
+   *
+   * @generated from field: int64 records = 1;
+   */
+  records: bigint;
+
+  /**
+   * How many of them the queue could not check: those that a user has written or changed, or that it does not remember.
+   *
+   * @generated from field: int64 unverified = 2;
+   */
+  unverified: bigint;
+
+  /**
+   * How many letters were left out because their records are no longer dead.
+   *
+   * @generated from field: int64 skipped = 3;
+   */
+  skipped: bigint;
+
+  /**
+   * The letters that could not be written. Their records stay dead, and the next redrive tries them again.
+   *
+   * @generated from field: repeated thalweg.v1.RefusedLetter refused = 4;
+   */
+  refused: RefusedLetter[];
+
+  /**
+   * Where the next call continues. Absent: the redrive is complete.
+   *
+   * @generated from field: thalweg.v1.RedrivePosition resume = 5;
+   */
+  resume?: RedrivePosition | undefined;
+
+  /**
+   * In the first answer: how many dead records are left out because they have no letter yet.
+   *
+   * @generated from field: int64 uncopied = 6;
+   */
+  uncopied: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.RedriveDeadLettersResponse.
+ * Use `create(RedriveDeadLettersResponseSchema)` to create a new message.
+ */
+export const RedriveDeadLettersResponseSchema: GenMessage<RedriveDeadLettersResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 26);
+
+/**
+ * How far a redrive has come. Pass it on unchanged.
+ *
+ * @generated from message thalweg.v1.RedrivePosition
+ */
+export type RedrivePosition = Message<"thalweg.v1.RedrivePosition"> & {
+  /**
+   * A random number for the redrive.
+   *
+   * @generated from field: fixed64 redrive_id = 1;
+   */
+  redriveId: bigint;
+
+  /**
+   * The id of the dead-letter topic.
+   *
+   * @generated from field: bytes topic_id = 2;
+   */
+  topicId: Uint8Array;
+
+  /**
+   * For each of its partitions: the offset of the next letter.
+   *
+   * @generated from field: repeated int64 next_offsets = 3;
+   */
+  nextOffsets: bigint[];
+
+  /**
+   * For each of its partitions: the end when the redrive began.
+   *
+   * @generated from field: repeated int64 end_offsets = 4;
+   */
+  endOffsets: bigint[];
+};
+
+/**
+ * Describes the message thalweg.v1.RedrivePosition.
+ * Use `create(RedrivePositionSchema)` to create a new message.
+ */
+export const RedrivePositionSchema: GenMessage<RedrivePosition> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 27);
+
+/**
+ * A letter that a redrive could not write to its topic.
+ *
+ * @generated from message thalweg.v1.RefusedLetter
+ */
+export type RefusedLetter = Message<"thalweg.v1.RefusedLetter"> & {
+  /**
+   * Its partition in the dead-letter topic.
+   *
+   * @generated from field: int32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Its offset in the dead-letter topic.
+   *
+   * @generated from field: int64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * The reason.
+   *
+   * @generated from field: thalweg.v1.Error error = 3;
+   */
+  error?: Error | undefined;
+
+  /**
+   * Whether the letter itself is of no use: it lacks parts of its record, or names no topic of the queue.
+   *
+   * @generated from field: bool is_unusable = 4;
+   */
+  isUnusable: boolean;
+};
+
+/**
+ * Describes the message thalweg.v1.RefusedLetter.
+ * Use `create(RefusedLetterSchema)` to create a new message.
+ */
+export const RefusedLetterSchema: GenMessage<RefusedLetter> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 28);
+
+/**
+ * Names a dead record.
+ *
+ * @generated from message thalweg.v1.GetDeadRecordRequest
+ */
+export type GetDeadRecordRequest = Message<"thalweg.v1.GetDeadRecordRequest"> & {
+  /**
+   * The queue's id.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * The record's topic.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Its partition.
+   *
+   * @generated from field: int32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * Its offset.
+   *
+   * @generated from field: int64 offset = 4;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.GetDeadRecordRequest.
+ * Use `create(GetDeadRecordRequestSchema)` to create a new message.
+ */
+export const GetDeadRecordRequestSchema: GenMessage<GetDeadRecordRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 29);
+
+/**
+ * A dead record.
+ *
+ * @generated from message thalweg.v1.GetDeadRecordResponse
+ */
+export type GetDeadRecordResponse = Message<"thalweg.v1.GetDeadRecordResponse"> & {
+  /**
+   * Where it is, and why it is dead.
+   *
+   * @generated from field: thalweg.v1.DeadRecords dead = 1;
+   */
+  dead?: DeadRecords | undefined;
+
+  /**
+   * Its content. Absent: its topic no longer has it.
+   *
+   * @generated from field: thalweg.v1.Record record = 2;
+   */
+  record?: Record | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.GetDeadRecordResponse.
+ * Use `create(GetDeadRecordResponseSchema)` to create a new message.
+ */
+export const GetDeadRecordResponseSchema: GenMessage<GetDeadRecordResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 30);
+
+/**
+ * Selects the dead records to give up. It needs either `offset` or `all`.
+ *
+ * @generated from message thalweg.v1.DiscardDeadRecordsRequest
+ */
+export type DiscardDeadRecordsRequest = Message<"thalweg.v1.DiscardDeadRecordsRequest"> & {
+  /**
+   * The queue's id.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * Only this topic; empty: all topics that the caller may read.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Only this partition. Needs `topic`.
+   *
+   * @generated from field: optional int32 partition = 3;
+   */
+  partition?: number | undefined;
+
+  /**
+   * Only the record at this offset. Needs `partition`.
+   *
+   * @generated from field: optional int64 offset = 4;
+   */
+  offset?: bigint | undefined;
+
+  /**
+   * All dead records of the queue, the topic or the partition.
+   *
+   * @generated from field: bool all = 5;
+   */
+  all: boolean;
+};
+
+/**
+ * Describes the message thalweg.v1.DiscardDeadRecordsRequest.
+ * Use `create(DiscardDeadRecordsRequestSchema)` to create a new message.
+ */
+export const DiscardDeadRecordsRequestSchema: GenMessage<DiscardDeadRecordsRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 31);
+
+/**
+ * The result of giving up dead records.
+ *
+ * @generated from message thalweg.v1.DiscardDeadRecordsResponse
+ */
+export type DiscardDeadRecordsResponse = Message<"thalweg.v1.DiscardDeadRecordsResponse"> & {
+  /**
+   * How many records were dead, and are discarded.
+   *
+   * @generated from field: int64 records = 1;
+   */
+  records: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.DiscardDeadRecordsResponse.
+ * Use `create(DiscardDeadRecordsResponseSchema)` to create a new message.
+ */
+export const DiscardDeadRecordsResponseSchema: GenMessage<DiscardDeadRecordsResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 32);
 
 /**
  * What a worker does with a locked record.
@@ -1070,8 +1483,8 @@ export enum Outcome {
   UNSPECIFIED = 0,
 
   /**
-   * The record is done, and is not delivered again. This also works after the lock has expired, until the record is
-   * delivered again or is dead.
+   * The record is done, and is not delivered again. This also works after the lock has expired, and if the record
+   * has died since, but not while the record is locked again.
    *
    * @generated from enum value: OUTCOME_ACCEPT = 1;
    */
@@ -1105,6 +1518,14 @@ export enum Outcome {
    * @generated from enum value: OUTCOME_RETURN = 5;
    */
   RETURN = 5,
+
+  /**
+   * The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count. Needs
+   * feature level 19.
+   *
+   * @generated from enum value: OUTCOME_SNOOZE = 6;
+   */
+  SNOOZE = 6,
 }
 
 /**
@@ -1153,7 +1574,7 @@ export const QueueService: GenService<{
   },
   /**
    * Accepts, releases, rejects or renews locked records. Answers when that is durable.
-   * Errors of single settlements: LOCK_LOST.
+   * Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
    *
    * @generated from rpc thalweg.v1.QueueService.Settle
    */
@@ -1207,6 +1628,41 @@ export const QueueService: GenService<{
     methodKind: "unary";
     input: typeof RetryDeadRecordsRequestSchema;
     output: typeof RetryDeadRecordsResponseSchema;
+  },
+  /**
+   * Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+   * them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
+   * only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
+   * Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
+   *
+   * @generated from rpc thalweg.v1.QueueService.RedriveDeadLetters
+   */
+  redriveDeadLetters: {
+    methodKind: "unary";
+    input: typeof RedriveDeadLettersRequestSchema;
+    output: typeof RedriveDeadLettersResponseSchema;
+  },
+  /**
+   * Returns one of the dead records that ListDeadRecords lists, with its key, value and headers.
+   * Errors: UNKNOWN_GROUP, OFFSET_OUT_OF_RANGE (no dead record is listed at this offset).
+   *
+   * @generated from rpc thalweg.v1.QueueService.GetDeadRecord
+   */
+  getDeadRecord: {
+    methodKind: "unary";
+    input: typeof GetDeadRecordRequestSchema;
+    output: typeof GetDeadRecordResponseSchema;
+  },
+  /**
+   * Gives up dead records, so that no retry or redrive delivers them. The records and their letters stay in their topics.
+   * Errors: UNKNOWN_GROUP.
+   *
+   * @generated from rpc thalweg.v1.QueueService.DiscardDeadRecords
+   */
+  discardDeadRecords: {
+    methodKind: "unary";
+    input: typeof DiscardDeadRecordsRequestSchema;
+    output: typeof DiscardDeadRecordsResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_thalweg_v1_queue, 0);
