@@ -23,11 +23,13 @@ pub enum ProblemKind {
     UnknownOutcome,
     /// The object store cannot be used, or another cluster has used this cluster's folder in it.
     ObjectStore,
+    /// Retention waits for a queue that does not read the topic, or that is far behind.
+    HeldRetention,
 }
 
 impl ProblemKind {
     /// Every kind.
-    pub const ALL: [ProblemKind; 8] = [
+    pub const ALL: [ProblemKind; 9] = [
         ProblemKind::DamagedData,
         ProblemKind::DataSetAside,
         ProblemKind::FullDisk,
@@ -36,6 +38,7 @@ impl ProblemKind {
         ProblemKind::WaitingPartition,
         ProblemKind::UnknownOutcome,
         ProblemKind::ObjectStore,
+        ProblemKind::HeldRetention,
     ];
 
     /// The kind's name in metrics and in the broker's log.
@@ -49,6 +52,7 @@ impl ProblemKind {
             ProblemKind::WaitingPartition => "waiting_partition",
             ProblemKind::UnknownOutcome => "unknown_outcome",
             ProblemKind::ObjectStore => "object_store",
+            ProblemKind::HeldRetention => "held_retention",
         }
     }
 }

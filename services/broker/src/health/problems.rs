@@ -36,6 +36,7 @@ fn kind(kind: ProblemKind) -> v1::ProblemKind {
         ProblemKind::WaitingPartition => v1::ProblemKind::WaitingPartition,
         ProblemKind::UnknownOutcome => v1::ProblemKind::UnknownOutcome,
         ProblemKind::ObjectStore => v1::ProblemKind::ObjectStore,
+        ProblemKind::HeldRetention => v1::ProblemKind::HeldRetention,
     }
 }
 

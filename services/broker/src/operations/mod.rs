@@ -93,7 +93,8 @@ impl Operations {
         access: Arc<AccessControl>,
         warnings: Arc<SecurityWarnings>,
     ) -> Operations {
-        let Features { logs, transactions, schemas, delays, groups, queues, searches, tiering } = features;
+        let Features { logs, transactions, schemas, delays, groups, queues, searches, tiering, .. } =
+            features;
         Operations {
             local: Arc::clone(local),
             controller: Arc::clone(controller),

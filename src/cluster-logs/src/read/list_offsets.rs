@@ -12,9 +12,8 @@ use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{Read, ReadLimits, by_time, manifest_unknown, read, wait_until_settled};
 use thalweg_partition::replicas::Partition;
-use thalweg_partition::{errors, tier};
+use thalweg_partition::{errors, retention};
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::blocking;
 use tokio::time::Instant;
 
 /// The most partitions in one request whose next record is looked up.
@@ -223,19 +222,7 @@ async fn delete(
     if !force {
         thalweg_partition::transaction::check_trim(&partition, before)?;
     }
-    // Before the disk loses the records, so that no gap is left behind those in the store. And after that,
-    // because the first upload may have begun meanwhile.
-    let raise_start = || async {
-        if partition.uses_tier() { tier::raise_start(&local.tier, &partition, before).await } else { Ok(()) }
-    };
-    raise_start().await?;
-    let log = Arc::clone(log);
-    let deleted = blocking::run(move || {
-        log.delete_records(before).map_err(|error| errors::of_read(&error, high_watermark))
-    });
-    deleted.await.map_err(|error| errors::internal("the records could not be deleted", error))??;
-    raise_start().await?;
-    partition.log_start_moved();
+    retention::delete_before(&local.tier, &partition, before).await?;
     Ok(partition.log_start())
 }
 

@@ -49,6 +49,12 @@ pub enum ConfigError {
          set cleanup.policy=delete or remote.storage.enable=false (remote.log.delete.on.disable=true deletes uploaded records)"
     )]
     CompactedInStore,
+    /// The topic would be compacted, and its retention would wait for queues.
+    #[error(
+        "a compacted topic cannot keep records for queues, because compaction does not wait for them; \
+         set cleanup.policy=delete, or remove retention.queues"
+    )]
+    CompactedWithQueues,
 }
 
 impl ConfigError {
@@ -57,7 +63,7 @@ impl ConfigError {
         match self {
             ConfigError::UnknownKey { key, .. } => key,
             ConfigError::IllegalValue { key, .. } | ConfigError::Conflict { key, .. } => key,
-            ConfigError::CompactedInStore => "cleanup.policy",
+            ConfigError::CompactedInStore | ConfigError::CompactedWithQueues => "cleanup.policy",
         }
     }
 

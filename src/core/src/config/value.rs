@@ -1,6 +1,7 @@
 //! The values of configuration keys: their types, limits, units and text forms.
 
 use super::error::{ConfigError, echo};
+use crate::group::GroupId;
 use std::fmt;
 
 /// The unit of a value.
@@ -64,6 +65,8 @@ pub enum Kind {
     Replicas,
     /// A version of Kafka, such as `3.0-IV1`.
     Version,
+    /// A list of the ids of queues, which may be empty.
+    Queues,
 }
 
 /// The allowed values of a key, as text for a message.
@@ -84,6 +87,7 @@ pub(crate) enum Value {
     Bool(bool),
     Word(&'static str),
     Text(String),
+    Queues(Vec<GroupId>),
 }
 
 impl fmt::Display for Value {
@@ -94,12 +98,16 @@ impl fmt::Display for Value {
             Value::Bool(flag) => flag.fmt(f),
             Value::Word(word) => f.write_str(word),
             Value::Text(text) => f.write_str(text),
+            Value::Queues(ids) => f.write_str(&Vec::from_iter(ids.iter().map(GroupId::as_str)).join(",")),
         }
     }
 }
 
 /// The maximum length of a value, in bytes. Longer values are refused without parsing.
 pub const MAX_VALUE_LEN: usize = 1024;
+
+/// The most ids in a list of queues.
+const MAX_QUEUES: usize = 16;
 
 impl Kind {
     /// The allowed values, as the end of a sentence.
@@ -129,6 +137,7 @@ impl Kind {
             Kind::Choice(words) => format!("one of {}", words.join(", ")),
             Kind::CleanupPolicy => "a list of compact, delete".to_owned(),
             Kind::Replicas => "\"*\" or a list of PARTITION:BROKER".to_owned(),
+            Kind::Queues => format!("up to {MAX_QUEUES} ids of queues, separated by commas"),
             Kind::Version => "a version, such as 3.0-IV1".to_owned(),
         })
     }
@@ -155,6 +164,7 @@ impl Kind {
             Kind::Choice(words) => words.iter().find(|word| **word == text).map(|word| Value::Word(word)),
             Kind::CleanupPolicy => cleanup_policy(text),
             Kind::Replicas => is_replica_list(text).then(|| Value::Text(text.to_owned())),
+            Kind::Queues => queue_list(text),
             Kind::Version => is_version(text).then(|| Value::Text(text.to_owned())),
         };
         value.ok_or_else(|| ConfigError::IllegalValue {
@@ -173,6 +183,17 @@ fn is_replica_list(text: &str) -> bool {
     let is_replica =
         |one: &str| one.trim().split_once(':').is_some_and(|(a, b)| is_number(a) && is_number(b));
     matches!(text, "" | "*") || text.split(',').all(is_replica)
+}
+
+fn queue_list(text: &str) -> Option<Value> {
+    let mut ids = Vec::new();
+    for name in text.split(',').filter(|_| !text.is_empty()) {
+        let id = GroupId::of_any_protocol(name.trim()).ok()?;
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
+    }
+    (ids.len() <= MAX_QUEUES).then_some(Value::Queues(ids))
 }
 
 fn is_version(text: &str) -> bool {

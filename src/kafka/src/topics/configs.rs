@@ -113,7 +113,7 @@ pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
             Kind::Int { .. } => LONG,
             Kind::Ratio => DOUBLE,
             Kind::Bool => BOOLEAN,
-            Kind::CleanupPolicy | Kind::Replicas => LIST,
+            Kind::CleanupPolicy | Kind::Replicas | Kind::Queues => LIST,
             Kind::Choice(_) | Kind::Version => STRING,
         };
         let value = set.get(key.name);
@@ -276,8 +276,13 @@ async fn alter_all(
                     .map(|(_, key, value)| (key.to_string(), value.unwrap_or_default().to_owned()))
                     .collect();
                 let unset = of(DELETE).map(|(_, key, _)| key.to_string()).collect();
-                let request =
-                    v1::ConfigureQueueRequest { group_id: group.to_owned(), set, unset, validate_only };
+                let request = v1::ConfigureQueueRequest {
+                    group_id: group.to_owned(),
+                    set,
+                    unset,
+                    validate_only,
+                    topics: Vec::new(),
+                };
                 share::alter_settings(call, request, resets_others).await
             }
             _ => invalid(
@@ -321,7 +326,10 @@ fn changes(wanted: &[(i8, &str, Option<&str>)], present: &Overrides) -> Result<C
     let (mut set, mut unset) = Changes::default();
     for &(operation, key, given) in wanted {
         let (known, given) = (ConfigKey::find(key), given.unwrap_or_default());
-        match (operation, known.filter(|key| matches!(key.kind, Kind::CleanupPolicy | Kind::Replicas))) {
+        match (
+            operation,
+            known.filter(|key| matches!(key.kind, Kind::CleanupPolicy | Kind::Replicas | Kind::Queues)),
+        ) {
             (SET, _) => drop(set.insert(key.to_owned(), given.to_owned())),
             (DELETE, _) => unset.extend(known.map(|key| key.name.to_owned())),
             (APPEND | SUBTRACT, Some(list)) => {

@@ -79,7 +79,7 @@ impl Log {
                 self.try_roll(&mut appender, &config);
             }
             let limits = config.local_retention.unwrap_or(config.total_retention());
-            let mut count = self.beyond_retention(limits, self.kept_from(), moment)?;
+            let mut count = self.beyond_retention(limits, self.kept_from(&config), moment)?;
             // If all segments are expired, the active one must be closed first. If the disk has no space for
             // a new segment, at least the others are removed.
             if count == self.segment_count() && !self.try_roll(&mut appender, &config) {

@@ -5,9 +5,10 @@ use super::producers::{self, Unread};
 use super::{Log, aborts::Aborted};
 use crate::error::ReadError;
 use crate::leader_epoch::LeaderEpochs;
-use crate::{LogRead, ReadBound};
+use crate::{LogConfig, LogRead, ReadBound, RetentionLimits};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use thalweg_core::batch::{BatchHeader, BatchIter};
+use thalweg_core::queue::retention::ExpiredSegment;
 use thalweg_core::{Moment, Offset, Timestamp};
 
 /// The state of the copies in the store.
@@ -40,19 +41,35 @@ impl Log {
     }
 
     /// Retention deletes no record from this offset on.
-    pub(super) fn kept_from(&self) -> Offset {
-        match self.config().local_retention.is_some() || self.tier.has_older_records.load(Ordering::Acquire) {
+    pub(super) fn kept_from(&self, config: &LogConfig) -> Offset {
+        match config.local_retention.is_some() || self.tier.has_older_records.load(Ordering::Acquire) {
             true => Offset(self.tier.end.load(Ordering::Acquire)).max(self.log_start_offset()),
+            false if config.waits_for_queues => self.log_start_offset(),
             false => Offset(i64::MAX),
         }
     }
 
-    /// The offset below which all segments exceed the limits of the whole partition, uploaded or not.
-    pub fn expired_end(&self, now: Moment) -> Result<Offset, ReadError> {
+    /// The oldest segments, as far as they exceed the limits of the whole partition, uploaded or not.
+    pub fn expired_segments(
+        &self,
+        limits: RetentionLimits,
+        now: Moment,
+    ) -> Result<Vec<ExpiredSegment>, ReadError> {
         let _maintenance = self.maintenance.lock();
         let _appender = self.appender.lock();
-        let count = self.beyond_retention(self.config().total_retention(), Offset(i64::MAX), now)?;
-        Ok(self.segments().get(count).map_or(self.log_end_offset(), |segment| segment.base()))
+        let count = self.beyond_retention(limits, Offset(i64::MAX), now)?;
+        let segments = self.segments();
+        let expired = (0..count).map(|index| ExpiredSegment {
+            end: segments.get(index + 1).map_or(self.log_end_offset(), |next| next.base()),
+            bytes: segments[index].size(),
+        });
+        Ok(expired.collect())
+    }
+
+    /// The offset below which all segments exceed the limits of the whole partition, uploaded or not.
+    pub fn expired_end(&self, limits: RetentionLimits, now: Moment) -> Result<Offset, ReadError> {
+        let first = self.segments()[0].base();
+        Ok(self.expired_segments(limits, now)?.last().map_or(first, |segment| segment.end))
     }
 
     /// The records that can be uploaded from `from` on, if any.

@@ -401,3 +401,24 @@ fn a_lost_segment_stays_as_long_as_the_next_one_and_can_be_copied_again() {
         assert_eq!(broker.left(later(2 * WEEK + 1)), 0);
     }
 }
+
+#[test]
+fn a_log_that_waits_for_queues_deletes_only_what_its_leader_has_given_up() {
+    let mut broker = Broker::new(LogConfig { waits_for_queues: true, retention_bytes: Some(1), ..week() });
+    broker.import(NOW, NOW.into());
+    let now = later(2 * WEEK);
+    broker.sim.set_time(now);
+    broker.restart(now);
+    let log = broker.log();
+    assert_eq!(log.apply_retention(now).unwrap(), 0);
+
+    let expired = log.expired_segments(log.config().total_retention(), now.into()).unwrap();
+    assert_eq!(expired.last().unwrap().end, log.log_end_offset());
+    assert_eq!(expired.iter().map(|segment| segment.bytes).sum::<u64>(), log.size_bytes());
+
+    log.raise_log_start(expired[0].end);
+    assert_eq!(log.apply_retention(now).unwrap(), 1);
+    log.raise_log_start(log.log_end_offset());
+    log.apply_retention(now).unwrap();
+    assert_eq!(log.size_bytes(), 0);
+}

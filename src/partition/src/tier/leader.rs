@@ -7,6 +7,7 @@ use super::sweep::Sweeps;
 use super::task::{StepError, TierContext, raise_start};
 use super::work::{OF_LEADER, REPAIRING};
 use crate::replicas::Partition;
+use crate::retention::{expired_end_in_store, starting_at};
 use crate::topic_settings::TierMode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{LeaderEpoch, Offset, Retriable};
 use thalweg_runtime::blocking;
-use thalweg_tier::{Manifest, Retention, TierError};
+use thalweg_tier::{Manifest, TierError};
 
 /// The leader of a partition in one epoch.
 pub(super) struct Leader<'a> {
@@ -104,23 +105,18 @@ impl<'a> Leader<'a> {
 
     /// Commits a new start if the oldest records exceed `retention.ms` or `retention.bytes`.
     async fn expire(&self, manifest: &Arc<Manifest>) -> Result<(), StepError> {
-        let (log, state, now) =
-            (Arc::clone(self.partition.log()), self.state(), self.context.engine.clock.latest());
-        let limits = log.config().total_retention();
-        let mut manifest = Arc::clone(manifest);
-        if manifest.start() < state.start {
-            Arc::make_mut(&mut manifest).raise_start(state.start);
+        let log = Arc::clone(self.partition.log());
+        let config = log.config();
+        if config.waits_for_queues {
+            return Ok(());
         }
-        // A local segment that is partly uploaded does not count. So no record counts twice.
-        let end = manifest.end();
-        let after = match log.next_closed(Offset(end.get() - 1), now.steady) {
-            Some(next) => log.bytes_from(next.end),
-            None if log.log_start_offset() >= end => log.size_bytes(),
-            None => 0,
-        };
-        let mut start = Retention { millis: limits.millis, bytes: limits.bytes }.start(&manifest, after, now);
-        if start >= end && log.size_bytes() > 0 {
-            start = start.max(blocking::run(move || log.expired_end(now)).await?.map_err(TierError::from)?);
+        let limits = config.total_retention();
+        let now = self.context.engine.clock.latest();
+        let manifest = starting_at(manifest, self.state().start);
+        let mut start = expired_end_in_store(&log, &manifest, limits, now);
+        if start >= manifest.end() && log.size_bytes() > 0 {
+            let on_disk = blocking::run(move || log.expired_end(limits, now)).await?;
+            start = start.max(on_disk.map_err(TierError::from)?);
         }
         Ok(raise_start(self.context, self.partition, start).await?)
     }

@@ -184,7 +184,9 @@ impl TopicPlan {
     /// Warns of records that would expire at once. If that is all of them, the restore needs consent: a limit
     /// that the request sets, or `allow_expiry`.
     fn check_retention(&mut self, config: &TopicConfig, request: &Request, now: Moment) {
-        if !config.cleanup_policy.delete {
+        let is_held = !config.retention_queues.is_empty()
+            && self.manifests.iter().all(|manifest| manifest.bytes() <= config.retention_queues_max_bytes);
+        if !config.cleanup_policy.delete || is_held {
             return;
         }
         let by_time = Retention { millis: config.retention_ms, bytes: None };

@@ -1,0 +1,84 @@
+//! Retention that waits for a queue, and new partitions.
+
+use super::*;
+use crate::Offset;
+use crate::queue::retention::{ExpiredSegment, Hold};
+
+fn needed(world: &World) -> i64 {
+    world.queue.needed_offsets(AT.topic).next().unwrap().1.get()
+}
+
+#[test]
+fn needed_segments_stay_up_to_the_limit() {
+    let expired = [10, 20, 30].map(|end| ExpiredSegment { end: Offset(end), bytes: 100 });
+    for (needed, max_bytes, delete_before, bytes) in [
+        (0, 1_000, None, 300),
+        (9, 1_000, None, 300),
+        (10, 1_000, Some(10), 200),
+        (99, 1_000, Some(30), 0),
+        (0, 201, None, 300),
+        (0, 200, Some(10), 200),
+        (0, 1, Some(20), 100),
+    ] {
+        let expected = Hold { delete_before: delete_before.map(Offset), bytes };
+        assert_eq!(Hold::decide(&expired, Offset(needed), max_bytes), expected, "{needed}, {max_bytes}");
+    }
+}
+
+#[test]
+fn a_record_is_needed_until_it_is_accepted_or_copied() {
+    let mut world = World::new(&[(DEAD_LETTER_TOPIC, "failed")]);
+    world.append([None; 4]);
+    let (lock, _) = world.lock(1, 3);
+    assert_eq!(needed(&world), 0);
+    world.settle(0..1, lock, Outcome::Accept);
+    world.settle(1..2, lock, Outcome::Reject(""));
+    world.settle(2..3, lock, Outcome::Release(None, ""));
+    world.fail_over();
+    assert_eq!(needed(&world), 1);
+    let copy = world.copies.pop().unwrap();
+    world.queue.copied(&copy, Ok(2), world.now);
+    assert_eq!(needed(&world), 2);
+    assert_eq!(world.queue.needed_offsets(TopicId([2; 16])).count(), 0);
+}
+
+#[test]
+fn all_records_are_needed_while_the_log_cannot_be_scanned() {
+    let mut world = World::new(&[]);
+    world.append([None]);
+    let (lock, _) = world.lock(1, 1);
+    world.settle(0..1, lock, Outcome::Accept);
+    let scan = world.waiting_scan.take().unwrap();
+    world.queue.scanned(&scan, Err("no leader".to_owned()), world.now);
+    assert_eq!(needed(&world), 0);
+    world.run();
+    assert_eq!(needed(&world), 1);
+}
+
+#[test]
+fn new_partitions_of_an_ordered_queue_are_reported_once() {
+    for (is_ordered, events) in [("true", 1), ("false", 0)] {
+        let mut world = World::new(&[(ORDER_BY_KEY, is_ordered)]);
+        world.queue.follow_topics(&Topics(Some((AT.topic, 4))), 10, world.now);
+        assert_eq!(world.queue.take_events().len(), events);
+    }
+}
+
+#[test]
+fn held_dead_records_are_never_forgotten_and_count_as_expired_if_they_are_deleted() {
+    let mut world = World::new(&[]);
+    world.queue.set_held_topics(|_| true);
+    // A full shard keeps only 100 other dead ranges.
+    world.append(vec![None; 150]);
+    world.is_shard_full = true;
+    let (lock, _) = world.lock(1, 150);
+    world.settle(0..150, lock, Outcome::Reject(""));
+    assert_eq!((world.dead().len(), needed(&world)), (150, 0));
+
+    world.log.start = 20;
+    world.append([None]);
+    world.queue.check_logs();
+    world.run();
+    assert_eq!(world.dead().len(), 130);
+    assert!(world.queue.take_events().iter().any(|(_, event)| matches!(event, Event::Deleted(_))));
+}
