@@ -266,6 +266,28 @@ groups:
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} have died in queue {{ $labels.group }} within 15 minutes"
           description: A worker has rejected them, or their last delivery has failed. They are not delivered again until someone sends them back.
           runbook: docs/runbooks/queues.md
+      - alert: ThalwegQueueRecordsExpire
+        expr: max by (group, topic) (thalweg_queue_expired_records_total) - min by (group, topic) (min_over_time(thalweg_queue_expired_records_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanize }} records of {{ $labels.topic }} have expired in queue {{ $labels.group }} within 15 minutes"
+          description: Retention, a trim or compaction has deleted them before a worker finished them. They are lost for this queue.
+          runbook: docs/runbooks/queues.md
+      - alert: ThalwegRetentionHeld
+        expr: thalweg_broker_problems{kind="held_retention"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} keeps expired records for a queue that does not finish them"
+          description: A queue is so far behind that retention will delete its jobs, or it does not read the topic. thalweg cluster health names it.
+          runbook: docs/runbooks/queues.md
+      - alert: ThalwegMessageIdsRefused
+        expr: increase(thalweg_broker_message_id_refusals_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Broker {{ $labels.node }} refuses writes with new message ids"
+          description: The memory for the ids within their deduplication window is full. Writes without an id are not affected.
+          runbook: docs/runbooks/queues.md
       - alert: ThalwegQueueProblem
         expr: max by (group, topic) (thalweg_queue_has_problem) > 0
         for: 5m

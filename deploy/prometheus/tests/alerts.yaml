@@ -357,6 +357,51 @@ tests:
               description: A worker has rejected them, or their last delivery has failed. They are not delivered again until someone sends them back.
               runbook: docs/runbooks/queues.md
       - {eval_time: 30m, alertname: ThalwegQueueRecordsDie}
+  - name: records expire before they are done
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_queue_expired_records_total{group="mail",topic="jobs"}', values: '0x9 50x30'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ThalwegQueueRecordsExpire}
+      - eval_time: 12m
+        alertname: ThalwegQueueRecordsExpire
+        exp_alerts:
+          - exp_labels: {severity: critical, group: mail, topic: jobs}
+            exp_annotations:
+              summary: 50 records of jobs have expired in queue mail within 15 minutes
+              description: Retention, a trim or compaction has deleted them before a worker finished them. They are lost for this queue.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 30m, alertname: ThalwegQueueRecordsExpire}
+  - name: retention waits for a queue that is far behind
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_broker_problems{node="1",kind="held_retention"}', values: '1x20 0x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ThalwegRetentionHeld}
+      - eval_time: 12m
+        alertname: ThalwegRetentionHeld
+        exp_alerts:
+          - exp_labels: {severity: warning, node: "1", kind: held_retention}
+            exp_annotations:
+              summary: Broker 1 keeps expired records for a queue that does not finish them
+              description: A queue is so far behind that retention will delete its jobs, or it does not read the topic. thalweg cluster health names it.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 30m, alertname: ThalwegRetentionHeld}
+  - name: the memory for message ids is full for a moment
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_broker_message_id_refusals_total{node="1"}', values: '0x9 7x30'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ThalwegMessageIdsRefused}
+      - eval_time: 12m
+        alertname: ThalwegMessageIdsRefused
+        exp_alerts:
+          - exp_labels: {severity: critical, node: "1"}
+            exp_annotations:
+              summary: Broker 1 refuses writes with new message ids
+              description: The memory for the ids within their deduplication window is full. Writes without an id are not affected.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 30m, alertname: ThalwegMessageIdsRefused}
   - name: a problem of a queue lasts, and another one passes
     interval: 1m
     input_series:

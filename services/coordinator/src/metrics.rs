@@ -84,7 +84,7 @@ static CLOCK: Family = Family::gauge(
 );
 
 /// The metrics of a coordinator.
-pub static FAMILIES: [&Family; 25] = [
+pub static FAMILIES: [&Family; 29] = [
     &SHARDS,
     &GROUPS,
     &WITHOUT_SERIES,
@@ -102,6 +102,10 @@ pub static FAMILIES: [&Family; 25] = [
     &queues::BACKLOG,
     &queues::OLDEST,
     &queues::DEAD,
+    &queues::ACCEPTED,
+    &queues::RETRIED,
+    &queues::EXPIRED,
+    &queues::PAUSED,
     &queues::PROBLEM,
     &queues::WORKERS,
     &transactions::OPEN,

@@ -141,6 +141,8 @@ pub trait ClusterApi: Clone + Send + Sync + 'static {
     fn topic(&self, name: &str) -> impl Future<Output = Result<Option<TopicView>, CallError>> + Send;
     /// Creates a topic.
     fn create_topic(&self, topic: NewTopic) -> impl Future<Output = Result<(), CallError>> + Send;
+    /// The queues that read a topic with order by key.
+    fn ordered_queues(&self, topic: &str) -> impl Future<Output = Result<Vec<String>, CallError>> + Send;
     /// Increases the number of partitions to `total`.
     fn grow_topic(&self, name: &str, total: i32) -> impl Future<Output = Result<(), CallError>> + Send;
     /// Sets some configuration keys of a topic and resets others to their default.
@@ -278,6 +280,10 @@ impl ClusterApi for SdkLink {
 
     async fn create_topic(&self, topic: NewTopic) -> Result<(), CallError> {
         Ok(self.admin.create_topic(topic).await.map(drop)?)
+    }
+
+    async fn ordered_queues(&self, topic: &str) -> Result<Vec<String>, CallError> {
+        Ok(self.admin.ordered_queues(topic).await?)
     }
 
     async fn grow_topic(&self, name: &str, total: i32) -> Result<(), CallError> {

@@ -13,9 +13,14 @@ use tonic::body::Body;
 /// The most groups of one page.
 const MAX_PAGE_SIZE: u32 = 100;
 
-/// Serves `GET /groups`.
-pub(crate) async fn list(upstream: Upstream, mut query: Query) -> Result<Response<Body>, HttpError> {
+/// The page of groups that a query asks for. Without `kinds`, it has consumer groups.
+pub(crate) async fn page(
+    upstream: Upstream,
+    mut query: Query,
+    kinds: Vec<i32>,
+) -> Result<v1::ListGroupsResponse, HttpError> {
     let request = v1::ListGroupsRequest {
+        kinds,
         id_contains: query.text("search")?,
         topic: query.text("topic")?,
         page_size: query
@@ -26,7 +31,12 @@ pub(crate) async fn list(upstream: Upstream, mut query: Query) -> Result<Respons
         ..Default::default()
     };
     query.finish()?;
-    let page = GroupServiceClient::new(upstream.clone()).list_groups(request).await?.into_inner();
+    Ok(GroupServiceClient::new(upstream).list_groups(request).await?.into_inner())
+}
+
+/// Serves `GET /groups`.
+pub(crate) async fn list(upstream: Upstream, query: Query) -> Result<Response<Body>, HttpError> {
+    let page = page(upstream.clone(), query, Vec::new()).await?;
     let ids = Vec::from_iter(page.groups.iter().map(|group| group.group_id.clone()));
     let described = match ids.is_empty() {
         true => Vec::new(),

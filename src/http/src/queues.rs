@@ -1,15 +1,18 @@
 //! Queues: receives and settles records, and describes and configures a queue.
 
 use crate::error::HttpError;
-use crate::json_response;
+use crate::groups;
 use crate::query::Query;
 use crate::schemas;
 use crate::upstream::Upstream;
+use crate::{json_response, response_with_warnings};
+use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
-use thalweg_core::units::parse_duration;
+use thalweg_core::queue::settings::PAUSED;
+use thalweg_core::units::{bare_number_warning, parse_duration, whole_millis};
 use thalweg_json::{decoded_line, fields_json};
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::{ApiError, v1};
@@ -17,14 +20,16 @@ use tonic::body::Body;
 
 /// How long a request waits for a record if it does not say, in milliseconds. Proxies usually allow 30 s or more.
 const DEFAULT_WAIT_MS: u32 = 20_000;
+/// How many queues of a list are described at the same time.
+const QUEUES_AT_ONCE: usize = 16;
 
-fn queues(upstream: Upstream) -> QueueServiceClient<Upstream> {
+pub(crate) fn queues(upstream: Upstream) -> QueueServiceClient<Upstream> {
     QueueServiceClient::new(upstream).max_decoding_message_size(usize::MAX)
 }
 
 fn millis(query: &mut Query, name: &'static str) -> Result<Option<u32>, HttpError> {
     query.with(name, "a time such as 500ms, 30s or 5m", |text| {
-        parse_duration(text).ok()?.as_millis().try_into().ok()
+        whole_millis(parse_duration(text).ok()?)?.try_into().ok()
     })
 }
 
@@ -81,6 +86,7 @@ pub(crate) async fn receive(
             (line["delivery_count"], line["is_last_delivery"]) =
                 (json!(delivery.delivery_count), json!(delivery.is_last_delivery));
             line["lock_ms"] = json!(delivery.lock_ms);
+            line["timeout_ms"] = json!(delivery.timeout_ms);
             let _ = match decoded.get(index) {
                 Some(decoded) => writeln!(lines, "{}", decoded_line(line, decoded)),
                 None => writeln!(lines, "{line}"),
@@ -105,18 +111,19 @@ pub(crate) fn settlements(
             .filter(|_| !text.eq_ignore_ascii_case("unspecified"))
     };
     let outcome = query
-        .with("outcome", "accept, release, reject, renew or return", named)?
+        .with("outcome", "accept, release, reject, renew, return or snooze", named)?
         .unwrap_or(v1::Outcome::Accept);
     let (pause, lock, reason) =
         (millis(&mut query, "pause")?, millis(&mut query, "lock")?, query.text("reason")?);
     let is_failure = matches!(outcome, v1::Outcome::Release | v1::Outcome::Reject);
-    if (pause.is_some() && outcome != v1::Outcome::Release)
+    if (pause.is_some() && !matches!(outcome, v1::Outcome::Release | v1::Outcome::Snooze))
+        || (pause.is_none() && outcome == v1::Outcome::Snooze)
         || (lock.is_some() && outcome != v1::Outcome::Renew)
         || !(reason.is_empty() || is_failure)
     {
         return Err(HttpError::invalid(
             "a parameter does not fit the outcome",
-            "pause goes with release, lock with renew, and reason with release or reject",
+            "snooze needs pause; pause also goes with release, lock with renew, and reason with release or reject",
         ));
     }
     let duration_ms = pause.or(lock);
@@ -181,31 +188,68 @@ pub(crate) async fn describe(
     query: Query,
 ) -> Result<Response<Body>, HttpError> {
     query.finish()?;
-    let queue = queues(upstream)
-        .describe_queue(v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: false })
-        .await?
-        .into_inner();
-    let sum = v1::QueuePartition::sum(&queue.partitions);
-    let mut described = Value::from_iter(sum.figures());
-    (described["queue"], described["worker_count"]) = (json!(id), json!(queue.workers.len()));
-    (described["problem"], described["settings"]) =
-        (json!(Some(sum.problem).filter(|text| !text.is_empty())), settings_json(queue.settings));
+    let queue = description(upstream, id.to_owned()).await?;
+    let mut described = summary(&queue);
+    described["settings"] = settings_json(queue.settings);
     Ok(json_response(StatusCode::OK, &described))
+}
+
+/// Serves `GET /queues`.
+pub(crate) async fn list(upstream: Upstream, query: Query) -> Result<Response<Body>, HttpError> {
+    let page = groups::page(upstream.clone(), query, vec![v1::GroupKind::Queue.into()]).await?;
+    let mut calls = Vec::new();
+    for listed in page.groups {
+        calls.push(description(upstream.clone(), listed.group_id));
+    }
+    let mut descriptions = stream::iter(calls).buffered(QUEUES_AT_ONCE);
+    let mut summaries = Vec::new();
+    while let Some(described) = descriptions.next().await {
+        match described {
+            Ok(queue) => summaries.push(summary(&queue)),
+            Err(status) if is_left_out(&status) => {}
+            Err(status) => return Err(status.into()),
+        }
+    }
+    let next = Some(page.next_page_token).filter(|token| !token.is_empty());
+    Ok(json_response(StatusCode::OK, &json!({"queues": summaries, "next_page_token": next})))
+}
+
+/// Whether a listed queue was deleted a moment ago, or the caller may not describe it.
+fn is_left_out(status: &tonic::Status) -> bool {
+    matches!(status.code(), tonic::Code::NotFound | tonic::Code::PermissionDenied)
+}
+
+async fn description(upstream: Upstream, id: String) -> tonic::Result<v1::DescribeQueueResponse> {
+    let request = v1::DescribeQueueRequest { group_id: id, settings_only: false };
+    Ok(queues(upstream).describe_queue(request).await?.into_inner())
+}
+
+fn summary(queue: &v1::DescribeQueueResponse) -> Value {
+    let sum = v1::QueuePartition::sum(&queue.partitions);
+    let mut summary = Value::from_iter(sum.figures());
+    summary["queue"] = json!(queue.group_id);
+    summary["topics"] = json!(queue.topics());
+    summary["backlog"] = json!(queue.backlog);
+    summary["paused"] = json!(queue.is_paused);
+    summary["worker_count"] = json!(queue.workers.len());
+    summary["problem"] = json!(Some(sum.problem).filter(|text| !text.is_empty()));
+    summary
 }
 
 /// Serves `PATCH /queues/ID`. The body is an object with settings, in which null resets one.
 pub(crate) async fn configure(
     upstream: Upstream,
     id: &str,
-    query: Query,
+    mut query: Query,
     body: &[u8],
 ) -> Result<Response<Body>, HttpError> {
+    let topics = query.all("topic").iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
     query.finish()?;
     let remedy = r#"send an object of settings, such as {"share.delivery.count.limit": 10}"#;
     let given: Map<String, Value> =
         serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
             .map_err(|error| HttpError::invalid(format!("the body is not valid: {error}"), remedy))?;
-    let mut request = v1::ConfigureQueueRequest { group_id: id.to_owned(), ..Default::default() };
+    let mut request = v1::ConfigureQueueRequest { group_id: id.to_owned(), topics, ..Default::default() };
     for (name, value) in given {
         match value {
             Value::Null => request.unset.push(name),
@@ -213,8 +257,19 @@ pub(crate) async fn configure(
             other => drop(request.set.insert(name, other.to_string())),
         }
     }
+    let durations = request.set.iter().filter(|(name, _)| name.ends_with(".ms"));
+    let warnings = Vec::from_iter(durations.filter_map(|(name, value)| bare_number_warning(name, value)));
+    if only_pauses_or_resumes(&request) {
+        // With a mistyped id, the change would create a queue, and the intended one would run on.
+        let existing = v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: true };
+        queues(upstream.clone()).describe_queue(existing).await?;
+    }
     let settings = queues(upstream).configure_queue(request).await?.into_inner().settings;
-    Ok(json_response(StatusCode::OK, &json!({"queue": id, "settings": settings_json(settings)})))
+    Ok(response_with_warnings(json!({"queue": id, "settings": settings_json(settings)}), &warnings))
+}
+
+fn only_pauses_or_resumes(request: &v1::ConfigureQueueRequest) -> bool {
+    request.topics.is_empty() && request.set.keys().chain(&request.unset).map(String::as_str).eq([PAUSED])
 }
 
 fn settings_json(settings: Vec<v1::QueueSetting>) -> Value {

@@ -18,6 +18,8 @@ pub struct QueueFigures {
     pub id: String,
     /// The number of its workers.
     pub workers: usize,
+    /// Whether its deliveries are paused.
+    pub is_paused: bool,
     /// The sums of each topic, as [`v1::QueuePartition::sum`] returns them.
     pub topics: Vec<v1::QueuePartition>,
 }
@@ -74,6 +76,7 @@ pub async fn figures(node: &Node) -> Vec<QueueFigures> {
             .map(v1::QueuePartition::sum)
             .collect(),
         workers: queue.workers.len(),
+        is_paused: queue.is_paused,
         id: queue.group_id,
     });
     figures.collect()

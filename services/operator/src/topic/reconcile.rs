@@ -1,6 +1,6 @@
 //! Reconciles Topic resources: reads the state, calls [`decide`], and applies the plan.
 
-use super::plan::{Decision, Plan, RecordedStatus, decide};
+use super::plan::{Change, Decision, Plan, RecordedStatus, decide};
 use super::validate::{DesiredTopic, older_duplicate, other_owner, topic_name, validate};
 use crate::context::{Context, FIELD_MANAGER, ReconcileError, Reconciled, now};
 use crate::crd::{
@@ -16,11 +16,14 @@ use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_client::NewTopic;
 use thalweg_core::ErrorCode;
 
 /// Maximum number of pending changes in a status.
 const MAX_PENDING: usize = 50;
+/// How long to look for queues. Partitions can be added also while no coordinator answers.
+const QUEUE_SEARCH_LIMIT: Duration = Duration::from_secs(3);
 
 /// Brings a topic to the requested state, or explains in the resource's status why that is not possible.
 pub async fn reconcile<C: Connect>(
@@ -132,7 +135,10 @@ async fn sync_topic<C: Connect>(
             Ok(StatusUpdate { pending, ..StatusUpdate::refused(refusal) })
         }
         Plan::DryRun => {
-            let message = format!("{} changes would be made: see status.pendingChanges", changes.len());
+            let mut message = format!("{} changes would be made: see status.pendingChanges", changes.len());
+            if let Some(warning) = key_order_warning(&link, &wanted.name, &changes).await {
+                message = format!("{message}; {warning}");
+            }
             let refusal = StatusReason::new("DryRun", message);
             Ok(StatusUpdate { pending, ..StatusUpdate::refused(refusal) })
         }
@@ -143,6 +149,9 @@ async fn sync_topic<C: Connect>(
             Ok(ready("InSync", format!("topic {} is as asked for", wanted.name)))
         }
         plan => {
+            if let Some(warning) = key_order_warning(&link, &wanted.name, &changes).await {
+                tracing::warn!(topic = wanted.name, cluster = cluster.id, "{warning}");
+            }
             match apply(&link, wanted, &plan).await {
                 Ok(()) => {}
                 // Somebody else created the topic meanwhile, or the answer to an earlier attempt was lost.
@@ -171,6 +180,18 @@ async fn sync_topic<C: Connect>(
             Ok(ready("InSync", format!("topic {} is as asked for", wanted.name)))
         }
     }
+}
+
+/// A warning if the changes add partitions to a topic that queues read with order by key.
+async fn key_order_warning<T: ClusterApi>(link: &T, topic: &str, changes: &[Change]) -> Option<String> {
+    if !changes.iter().any(|change| matches!(change, Change::Partitions { .. })) {
+        return None;
+    }
+    let Ok(Ok(queues)) = tokio::time::timeout(QUEUE_SEARCH_LIMIT, link.ordered_queues(topic)).await else {
+        return Some("could not check whether a queue reads the topic with order by key".to_owned());
+    };
+    let queues = queues.join(", ");
+    (!queues.is_empty()).then(|| format!("new partitions break the order by key of these queues: {queues}"))
 }
 
 fn alive(cluster: &ClusterView) -> usize {

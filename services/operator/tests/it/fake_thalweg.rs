@@ -15,6 +15,8 @@ pub struct State {
     pub view: ClusterView,
     pub topics: BTreeMap<String, TopicView>,
     pub users: BTreeMap<Principal, UserView>,
+    /// The queues that read every topic with order by key.
+    pub ordered_queues: Vec<String>,
     pub moving: usize,
     pub largest_factor: i32,
     /// What `drain` returns instead of the broker's number of replicas.
@@ -183,6 +185,10 @@ impl ClusterApi for FakeThalweg {
         };
         state.topics.insert(topic.name, view);
         Ok(())
+    }
+
+    async fn ordered_queues(&self, _: &str) -> Result<Vec<String>, CallError> {
+        Ok(self.lock().ordered_queues.clone())
     }
 
     async fn grow_topic(&self, name: &str, total: i32) -> Result<(), CallError> {

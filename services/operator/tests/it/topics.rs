@@ -282,3 +282,15 @@ async fn a_concurrent_change_is_only_a_conflict() {
     assert_eq!(status_and_reason(&bench.topic("other").await.unwrap().unwrap()), ("True", "InSync"));
     assert_eq!(bench.thalweg.take_calls(), ["create events", "create other"]);
 }
+
+#[tokio::test]
+async fn a_dry_run_warns_that_new_partitions_break_the_order_by_key() {
+    let bench = bench().await;
+    bench.thalweg.lock().ordered_queues = vec!["accounts".to_owned()];
+    bench.put_topic("events", json!({"partitions": 3}));
+    bench.topic("events").await.unwrap();
+    bench.put_topic("events", json!({"partitions": 4, "dryRun": true}));
+    bench.topic("events").await.unwrap();
+    let message = status(&bench, "events")["conditions"][0]["message"].to_string();
+    assert!(message.contains("break the order by key of these queues: accounts"), "{message}");
+}

@@ -2,6 +2,7 @@
 
 mod deleted;
 mod moves;
+mod queues;
 mod trim;
 mod usage;
 
@@ -82,6 +83,9 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 ));
             }
             let refuse = |error| refused(error, Some(&name));
+            if partitions.is_some() {
+                queues::warn_before_new_partitions(&admin, &name).await?;
+            }
             let mut stored = BTreeMap::new();
             if !configs.is_empty() || !delete_configs.is_empty() {
                 if partitions.is_some() {
@@ -89,6 +93,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 }
                 let altered = admin.alter_configs(&name, plain_numbers(&configs), delete_configs);
                 stored = change(&admin, altered, refuse).await?;
+                queues::warn_of_unknown_queues(&admin, &configs).await;
             }
             if let Some(total) = partitions {
                 stored = change(&admin, admin.create_partitions(&name, total), refuse).await?.configs;

@@ -28,15 +28,21 @@ pub async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
             Err(error) if error.code() == Some(ErrorCode::UnknownGroup) => continue,
             queue => queue.map_err(|error| queue_error(error, "QUEUE"))?,
         };
-        let mut topics = Vec::from_iter(queue.partitions.iter().map(|one| one.topic.as_str()));
-        topics.dedup();
+        let topics = queue.topics();
         lacks_topics |= topics.is_empty();
         let sum = proto::QueuePartition::sum(&queue.partitions);
         rows.push(row(vec![queue.group_id.clone(), topics.join(","), queue.workers.len().to_string()], &sum));
-        objects.push(with_counts(
-            json!({"queue": queue.group_id, "topics": topics, "workers": queue.workers.len()}),
-            &sum,
-        ));
+        let object = json!({
+            "queue": queue.group_id,
+            "topics": topics,
+            "workers": queue.workers.len(),
+            "backlog": queue.backlog,
+            "paused": queue.is_paused,
+        });
+        objects.push(with_counts(object, &sum));
+        if queue.is_paused {
+            eprintln!("note: {} is paused", queue.group_id);
+        }
         if !sum.problem.is_empty() {
             eprintln!("warning: {}: {}", queue.group_id, sum.problem);
         }
@@ -56,57 +62,104 @@ pub async fn describe(global: &Global, admin: &Admin, name: &str) -> Result<(), 
     if queue.partitions.is_empty() {
         permissions::note_hidden_topics(admin, Operation::Describe).await;
     }
+    match global.output {
+        OutputFormat::Json => print_json(&description_json(&queue)),
+        OutputFormat::Text => {
+            let mut sections = vec![summary_lines(&queue), partition_lines(&queue.partitions)];
+            if !queue.workers.is_empty() {
+                sections.push(workers_table(&queue.workers));
+            }
+            sections.push(settings_table(&queue.settings));
+            print_lines(sections.join(&String::new()))
+        }
+    }
+}
+
+fn description_json(queue: &proto::DescribeQueueResponse) -> Value {
+    let partition = |one: &proto::QueuePartition| {
+        let place = json!({
+            "topic": one.topic,
+            "partition": one.partition,
+            "start_offset": one.start_offset,
+            "log_end_offset": one.log_end_offset,
+        });
+        with_counts(place, one)
+    };
+    let worker = |one: &proto::QueueWorker| {
+        json!({
+            "worker": one.worker_id,
+            "client_id": one.client_id,
+            "host": one.host,
+            "topics": one.topics,
+            "locked": one.locked,
+        })
+    };
+    let described = json!({
+        "queue": queue.group_id,
+        "coordinator": queue.coordinator_id,
+        "backlog": queue.backlog,
+        "paused": queue.is_paused,
+        "settings": settings_json(&queue.settings),
+        "workers": Vec::from_iter(queue.workers.iter().map(worker)),
+        "partitions": Vec::from_iter(queue.partitions.iter().map(partition)),
+    });
+    with_counts(described, &proto::QueuePartition::sum(&queue.partitions))
+}
+
+fn summary_lines(queue: &proto::DescribeQueueResponse) -> Vec<String> {
+    let name = &queue.group_id;
     let sum = proto::QueuePartition::sum(&queue.partitions);
-    if global.output == OutputFormat::Json {
-        let partition = |one: &proto::QueuePartition| {
-            let place = json!({"topic": one.topic, "partition": one.partition, "start_offset": one.start_offset, "log_end_offset": one.log_end_offset});
-            with_counts(place, one)
-        };
-        let worker = |one: &proto::QueueWorker| json!({"worker": one.worker_id, "client_id": one.client_id, "host": one.host, "topics": one.topics, "locked": one.locked});
-        let described = json!({
-            "queue": name,
-            "coordinator": queue.coordinator_id,
-            "settings": settings_json(&queue.settings),
-            "workers": Vec::from_iter(queue.workers.iter().map(worker)),
-            "partitions": Vec::from_iter(queue.partitions.iter().map(partition)),
-        });
-        return print_json(&with_counts(described, &sum));
+    let shown = |count: Option<i64>| count.map_or("unknown".to_owned(), |count| count.to_string());
+    let mut lines = vec![
+        format!(
+            "queue {name}: workers {}, coordinator {}, backlog {}",
+            queue.workers.len(),
+            queue.coordinator_id,
+            shown(queue.backlog)
+        ),
+        format!(
+            "so far: accepted {}, retried {}, dead {}, expired {}",
+            shown(sum.accepted_total),
+            shown(sum.retried_total),
+            sum.dead_total,
+            shown(sum.expired_total)
+        ),
+    ];
+    if queue.is_paused {
+        lines.push(format!("paused; continue with: thalweg queue resume {name}"));
     }
-    let mut lines = vec![format!(
-        "queue {name}: workers {}, coordinator {}, dead records so far {}",
-        queue.workers.len(),
-        queue.coordinator_id,
-        sum.dead_total
-    )];
-    let start =
-        |one: &proto::QueuePartition| one.start_offset.map_or("-".to_owned(), |offset| offset.to_string());
-    let partitions = queue
-        .partitions
-        .iter()
-        .map(|one| row(vec![one.topic.clone(), one.partition.to_string(), start(one)], one));
-    lines.push(String::new());
-    lines.extend(table(&Vec::from_iter(
-        [header(&["TOPIC", "PARTITION", "START"])].into_iter().chain(partitions),
-    )));
-    for one in &queue.partitions {
-        lines.extend(
-            (!one.problem.is_empty()).then(|| format!("{}-{}: {}", one.topic, one.partition, one.problem)),
-        );
+    lines
+}
+
+/// The table of the partitions, followed by their problems.
+fn partition_lines(partitions: &[proto::QueuePartition]) -> Vec<String> {
+    let mut rows = vec![header(&["TOPIC", "PARTITION", "START"])];
+    for one in partitions {
+        let start = one.start_offset.map_or("-".to_owned(), |offset| offset.to_string());
+        rows.push(row(vec![one.topic.clone(), one.partition.to_string(), start], one));
     }
-    lines.extend((sum.uncopied > 0).then(|| {
-        format!("dead records that wait for their copy to the dead-letter topic: {}", sum.uncopied)
-    }));
-    if !queue.workers.is_empty() {
-        let workers = queue.workers.iter().map(|one| {
-            vec![one.worker_id.clone(), one.client_id.clone(), one.host.clone(), one.locked.to_string()]
-        });
-        lines.push(String::new());
-        lines.extend(table(&Vec::from_iter(
-            [["WORKER", "CLIENT", "HOST", "LOCKED"].map(str::to_owned).to_vec()].into_iter().chain(workers),
-        )));
+    let mut lines = table(&rows);
+    for one in partitions.iter().filter(|one| !one.problem.is_empty()) {
+        lines.push(format!("{}-{}: {}", one.topic, one.partition, one.problem));
     }
-    lines.push(String::new());
-    print_lines(lines.into_iter().chain(settings_table(&queue.settings)))
+    let uncopied = proto::QueuePartition::sum(partitions).uncopied;
+    if uncopied > 0 {
+        lines.push(format!("dead records that wait for their copy to the dead-letter topic: {uncopied}"));
+    }
+    lines
+}
+
+fn workers_table(workers: &[proto::QueueWorker]) -> Vec<String> {
+    let mut rows = vec![["WORKER", "CLIENT", "HOST", "LOCKED"].map(str::to_owned).to_vec()];
+    for one in workers {
+        rows.push(vec![
+            one.worker_id.clone(),
+            one.client_id.clone(),
+            one.host.clone(),
+            one.locked.to_string(),
+        ]);
+    }
+    table(&rows)
 }
 
 pub fn settings_table(settings: &[proto::QueueSetting]) -> Vec<String> {
@@ -127,8 +180,8 @@ fn header(first: &[&str]) -> Vec<String> {
 }
 
 fn row(mut cells: Vec<String>, counts: &proto::QueuePartition) -> Vec<String> {
-    // Without the log's end, more records may wait.
-    cells.push(format!("{}{}", counts.waiting, if counts.log_end_offset.is_some() { "" } else { "+" }));
+    let or_more = if counts.known_waiting().is_some() { "" } else { "+" };
+    cells.push(format!("{}{or_more}", counts.waiting));
     cells.extend([counts.locked, counts.retrying, counts.dead].map(|count| count.to_string()));
     cells.push(counts.oldest_age_ms.map_or("-".to_owned(), |ms| match ms / 1_000 {
         seconds @ ..120 => format!("{seconds}s"),
