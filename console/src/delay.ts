@@ -1,14 +1,12 @@
 /** Delays and conditions of writes, and the cancellation of delayed records. */
+import { parseDuration } from "./duration.js";
 import { plural } from "./format.js";
 
-const UNIT_MS: Record<string, bigint> = { ms: 1n, s: 1000n, m: 60_000n, h: 3_600_000n, d: 86_400_000n };
-
-/** The milliseconds of a text such as `10m`. Throws for any other text. */
+/** The milliseconds of a text such as `10m`, rounded up. Throws for any other text. */
 export function delayMs(typed: string): bigint {
-  const [, number = "", unit = ""] = /^(\d{1,11}) *(ms|[smhd])$/.exec(typed) ?? [];
-  const ms = UNIT_MS[unit];
-  if (!ms) throw new Error("The delay must be a whole number with ms, s, m, h or d, such as 10m.");
-  return BigInt(number) * ms;
+  const nanos = parseDuration(typed);
+  if (nanos === undefined) throw new Error("The delay must be a duration with units, such as 10m or 1h30m.");
+  return (nanos + 999_999n) / 1_000_000n;
 }
 
 /** The fields of a write that the form's values describe. The broker checks their limits, and whether they fit together. */
@@ -24,9 +22,18 @@ export function writeOptions(values: Record<string, string | undefined>, partiti
   };
 }
 
+function resultText(verb: string, changed: bigint, tooLate: bigint): string {
+  if (changed + tooLate === 0n) return "No such record waits. It may have been delivered.";
+  const late = tooLate > 0n ? ` The delivery of ${plural(tooLate, "record")} had already begun.` : "";
+  return `${verb} ${plural(changed, "record")}.${late}`;
+}
+
 /** The result of a cancellation as text. */
 export function cancelledText({ cancelled, tooLate }: { cancelled: bigint; tooLate: bigint }): string {
-  if (cancelled + tooLate === 0n) return "No such record waits. It may have been delivered.";
-  const late = tooLate > 0n ? ` The delivery of ${plural(tooLate, "record")} had already begun.` : "";
-  return `Cancelled ${plural(cancelled, "record")}.${late}`;
+  return resultText("Cancelled", cancelled, tooLate);
+}
+
+/** The result of a rescheduling as text. */
+export function rescheduledText({ rescheduled, tooLate }: { rescheduled: bigint; tooLate: bigint }): string {
+  return resultText("Rescheduled", rescheduled, tooLate);
 }

@@ -5,6 +5,10 @@ import type { Finding } from "./health.js";
 
 /** The setting that names the topic for copies of dead records. */
 export const DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name";
+/** The setting that stops deliveries. */
+export const PAUSED = "share.paused";
+/** The setting that delivers the records of a key one after the other. */
+export const ORDER_BY_KEY = "share.order.by.key";
 
 /** The sums of some partitions. */
 export interface Totals {
@@ -37,7 +41,8 @@ export function deadLetterTopic(queue: DescribeQueueResponse): string {
 }
 
 /** The most urgent finding about a queue. With `mayMissTopics`, the user may lack the right to see some of its topics. */
-export function explainQueue({ partitions, workers }: DescribeQueueResponse, mayMissTopics: boolean): Finding {
+export function explainQueue(queue: DescribeQueueResponse, mayMissTopics: boolean): Finding {
+  const { partitions, workers, isPaused } = queue;
   const { waiting, isPartial, locked, retrying, dead, oldestAgeMs } = totalsOf(partitions);
   const [troubled, ...others] = partitions.filter((one) => one.problem);
   if (troubled) {
@@ -53,6 +58,7 @@ export function explainQueue({ partitions, workers }: DescribeQueueResponse, may
     const state = "The number of waiting records is not known, because the leader of a partition does not answer.";
     return { tone: "bad", state, next: "The overview shows which brokers are down." };
   }
+  if (isPaused) return { tone: "warning", state: "The queue is paused.", next: "“Resume” continues its deliveries." };
   if (partitions.length === 0) {
     const state = mayMissTopics ? "The queue reads no topic that you may see." : "The queue reads no topic yet.";
     return { tone: "neutral", state, next: "A topic appears when a worker asks for its records." };
@@ -71,6 +77,11 @@ export function explainQueue({ partitions, workers }: DescribeQueueResponse, may
     return { tone: "neutral", state, next: oldestAgeMs ? `The oldest is ${duration(oldestAgeMs)} old.` : "" };
   }
   if (isPartial) return { tone: "neutral", state: "The queue looks for its start in a partition.", next: "" };
+  const expired = sum(partitions, (one) => one.expiredTotal ?? 0n);
+  if (expired > 0) {
+    const state = `No record waits, but ${plural(expired, "record has", "records have")} expired unfinished.`;
+    return { tone: "warning", state, next: "The topic's setting retention.queues makes retention wait for the queue." };
+  }
   const next = mayMissTopics ? "This holds for the topics that you may see." : "There is nothing to do.";
   return { tone: "good", state: "All records are done.", next };
 }

@@ -1,5 +1,6 @@
 // Delayed records and conditional writes.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { buildSync } from "esbuild";
 import { audit, browser, button, link, open, sees, visit } from "./browser.js";
@@ -11,10 +12,13 @@ const { cancelledText, delayMs, writeOptions } = await import(`data:text/javascr
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
-test("a delay is a whole number with a unit", () => {
-  const delays = ["0s", "5ms", "30 s", "10m", "2h", "366d"];
-  assert.deepEqual(delays.map(delayMs), [0n, 5n, 30_000n, 600_000n, 7_200_000n, 31_622_400_000n]);
-  for (const wrong of ["10", "m", "-1s", "1.5h", "1h30m", "1M"]) assert.throws(() => delayMs(wrong), /such as 10m/);
+test("a delay is parsed as by the servers", () => {
+  const lines = readFileSync("../clients/duration-vectors.csv", "utf8").split("\n");
+  for (const line of lines.filter((line) => line && !line.startsWith("#"))) {
+    const [, typed, nanos] = /^(.*),(\d*)$/.exec(line);
+    if (nanos) assert.equal(delayMs(typed), (BigInt(nanos) + 999_999n) / 1_000_000n, typed);
+    else assert.throws(() => delayMs(typed), /such as 10m/, typed);
+  }
 });
 
 test("the form's values become the fields of a write", () => {
@@ -57,6 +61,10 @@ test("a write conflicts, and delayed records are written, found and cancelled, a
     await link(page, "First page").waitFor({ state: "detached" });
     await button(page, `Cancel ${MARKUP}`).waitFor();
     await audit(page);
+    await button(page, `Reschedule ${MARKUP}`).click();
+    await fill("Delay", "1h30m");
+    await button(dialog, "Reschedule").click();
+    await sees(page, "Rescheduled 1 record.");
     await button(page, `Cancel ${MARKUP}`).click();
     await button(dialog, "Remove for ever").click();
     await sees(page, "Cancelled 1 record.");

@@ -132,6 +132,35 @@ test("a queue is configured, names its problem and its worker, and is reset and 
     assert.equal((await fetch(`${open.url}/queues/scanners`)).status, 404);
   }));
 
+test("a queue is paused, its dead records are discarded and redriven, and new partitions come with a warning", () =>
+  visit(open, "", async (page) => {
+    const confirm = async (opener, submit, result) => {
+      await button(page, opener).click();
+      await button(page.getByRole("dialog"), submit).click();
+      await sees(page, result);
+    };
+    open.run("topic create bills bills-failed --partitions 1");
+    open.run("produce bills", "one\ntwo\nthree\nfour\n");
+    open.run("queue configure billers --order-by-key --dead-letter-topic bills-failed");
+    await take("billers", "bills", 1, { outcome: "accept" });
+    await take("billers", "bills", 3, { outcome: "reject" });
+    await until(async () => (await described("billers")).uncopied === 0);
+
+    await page.goto(`${open.url}/#/queues/billers`);
+    await figure(page, "Accepted so far", 1);
+    await confirm("Pause queue", "Pause", "The queue is paused.");
+    await confirm("Resume queue", "Resume", "3 records are dead.");
+    await tab(page, "Dead records");
+    await confirm("Discard offset 1 in partition 0 of bills", "Discard", "Discarded 1 record.");
+    await confirm("Redrive letters", "Redrive", "Redrove 2 letters.");
+    await figure(page, "Dead", 0);
+    await figure(page, "Waiting", 2);
+
+    await page.goto(`${open.url}/#/topics/bills?tab=partitions`);
+    await button(page, "Add partitions").click();
+    await sees(page, "break the order by key of these queues: billers.");
+  }));
+
 test("the buttons of a queue name the rights that they need", () =>
   visit(secured, "queues/printers?tab=dead", async (page) => {
     secured.run("topic create prints --partitions 1");

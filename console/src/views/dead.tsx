@@ -1,4 +1,4 @@
-/** The dead records of a queue, and sending them back. */
+/** The dead records of a queue, which can be sent back or discarded. */
 import type { JSX } from "preact";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { DeadRecords, DescribeQueueResponse } from "../../gen/queue_pb.js";
@@ -9,8 +9,9 @@ import { deadLetterTopic } from "../queue.js";
 import { onGroup } from "../rights.js";
 import { href } from "../route.js";
 import { type Closable, Dialog, useActions } from "../ui/form.js";
-import { Empty, Loaded, Name, None } from "../ui/parts.js";
+import { Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { type Column, Pages, Table } from "../ui/table.js";
+import { RedriveDialog } from "./redrive.js";
 
 const PAGE_SIZE = 50;
 /** The beginning of the names of a dead letter's headers. */
@@ -19,16 +20,31 @@ const HEADER = "thalweg-dead-letter-";
 /** One dead record. */
 type Dead = Omit<DeadRecords, "lastOffset">;
 
+interface DeadPage {
+  rows: Dead[];
+  /** The token of the next page. Empty on the last one. */
+  next: string;
+  /** On the first page: the number of dead records that are no longer listed, but have a letter. */
+  onlyInLetters: bigint;
+}
+
+function place({ topic, partition, offset }: Dead): string {
+  return `offset ${offset} in partition ${partition} of ${topic}`;
+}
+
 /** The record's name in the URL of the page that follows it. */
 function tokenOf({ topic, partition, offset }: Dead): string {
   return `${topic}:${partition}:${offset}`;
 }
 
 /** Loads the page after the record with this token. The broker lists ranges, and the page has a row for each record. */
-async function loadPage(groupId: string, token: string, signal: AbortSignal): Promise<{ rows: Dead[]; next: string }> {
+async function loadPage(groupId: string, token: string, signal: AbortSignal): Promise<DeadPage> {
   const [, topic = "", partition = "0", last = "-1"] = /^(.+):(\d{1,9}):(\d{1,18})$/.exec(token) ?? [];
-  const after = { topic, partition: Number(partition), lastOffset: BigInt(last) };
-  const { ranges } = await queues.listDeadRecords({ groupId, after, pageSize: PAGE_SIZE + 1 }, { signal });
+  const after = topic ? { topic, partition: Number(partition), lastOffset: BigInt(last) } : undefined;
+  const { ranges, onlyInLetters } = await queues.listDeadRecords(
+    { groupId, after, pageSize: PAGE_SIZE + 1 },
+    { signal },
+  );
   const rows: Dead[] = [];
   for (const range of ranges) {
     for (let { offset } = range; offset <= range.lastOffset && rows.length <= PAGE_SIZE; offset++) {
@@ -36,7 +52,7 @@ async function loadPage(groupId: string, token: string, signal: AbortSignal): Pr
     }
   }
   const lastShown = rows.length > PAGE_SIZE ? rows[PAGE_SIZE - 1] : undefined;
-  return { rows: rows.slice(0, PAGE_SIZE), next: lastShown ? tokenOf(lastShown) : "" };
+  return { rows: rows.slice(0, PAGE_SIZE), next: lastShown ? tokenOf(lastShown) : "", onlyInLetters };
 }
 
 /** The link to a search for the copies of a dead record. */
@@ -46,27 +62,45 @@ function copiesOf({ topic, partition, offset }: Dead, group: string, letters: st
   return href(["topics", letters], { q });
 }
 
-interface SendBackProps extends Closable {
+interface SelectionProps extends Closable {
   queue: DescribeQueueResponse;
   /** Absent: all dead records. */
   only?: Dead;
   onDone: () => void;
 }
 
-function SendBackDialog({ queue, only, onDone, close }: SendBackProps): JSX.Element {
+function SendBackDialog({ queue, only, onDone, close }: SelectionProps): JSX.Element {
   const send = async (): Promise<string> => {
-    const place = only && { topic: only.topic, partition: only.partition, offset: only.offset };
-    const { records } = await queues.retryDeadRecords({ groupId: queue.groupId, ...place });
+    const selected = only && { topic: only.topic, partition: only.partition, offset: only.offset };
+    const { records } = await queues.retryDeadRecords({ groupId: queue.groupId, ...selected });
     onDone();
     return `Sent ${plural(records, "record")} back.`;
   };
-  const what = only ? `offset ${only.offset} in partition ${only.partition} of ${only.topic}` : "all dead records";
+  const what = only ? place(only) : "all dead records";
   return (
     <Dialog title={`Send back ${what}`} submit="Send back" onSubmit={send} close={close}>
       <p>
         The queue delivers {only ? "the record" : "the dead records of all topics that you may read"} again, with a new
         count of deliveries. Other groups are not affected.
         {deadLetterTopic(queue) && " Copies in the dead-letter topic stay there."}
+      </p>
+    </Dialog>
+  );
+}
+
+function DiscardDialog({ queue, only, onDone, close }: SelectionProps): JSX.Element {
+  const discard = async (): Promise<string> => {
+    const selected = only ? { topic: only.topic, partition: only.partition, offset: only.offset } : { all: true };
+    const { records } = await queues.discardDeadRecords({ groupId: queue.groupId, ...selected });
+    onDone();
+    return `Discarded ${plural(records, "record")}.`;
+  };
+  const what = only ? place(only) : "all dead records";
+  return (
+    <Dialog title={`Discard ${what}`} submit="Discard" isDangerous onSubmit={discard} close={close}>
+      <p>
+        The queue gives up {only ? "the record" : "the dead records of all topics that you may read"}. This cannot be
+        undone. Nothing is deleted from a topic.
       </p>
     </Dialog>
   );
@@ -88,10 +122,21 @@ export function DeadRecordList({ queue, after, onChanged }: ListProps): JSX.Elem
     page.reload();
     onChanged();
   };
-  const dialog = (only?: Dead) => (close: () => void) => (
+  const sendBack = (only?: Dead) => (close: () => void) => (
     <SendBackDialog queue={queue} only={only} onDone={reload} close={close} />
   );
-  const place = (row: Dead): string => `offset ${row.offset} in partition ${row.partition} of ${row.topic}`;
+  const discard = (only?: Dead) => (close: () => void) => (
+    <DiscardDialog queue={queue} only={only} onDone={reload} close={close} />
+  );
+  const redrive = (close: () => void) => <RedriveDialog groupId={queue.groupId} onDone={reload} close={close} />;
+  const actions = (row: Dead): JSX.Element => (
+    <>
+      {action({ label: "Send back", subject: place(row), dialog: sendBack(row) })}{" "}
+      {action({ label: "Discard", subject: place(row), dialog: discard(row) })}
+    </>
+  );
+  const hasRows = !!page.value?.rows.length;
+  const unlisted = page.value?.onlyInLetters ?? 0n;
   const record = (row: Dead): JSX.Element => {
     const [partition, at] = [`${row.partition}`, `${row.offset}`];
     const link = href(["topics", row.topic], { from: "offset", at, partition, record: `${partition}:${at}` });
@@ -120,7 +165,7 @@ export function DeadRecordList({ queue, after, onChanged }: ListProps): JSX.Elem
     ["Deliveries", (row) => count(row.deliveryCount), "wide-only"],
     ["Reason", (row) => <Name text={row.reason} />, "prose"],
     ...copies,
-    ["Actions", (row) => action({ label: "Send back", subject: place(row), dialog: dialog(row) }), "actions-cell"],
+    ["Actions", actions, "actions-cell"],
   ];
   const isHidden = !after && queue.partitions.some((one) => one.dead > 0n);
   const empty = (
@@ -138,8 +183,19 @@ export function DeadRecordList({ queue, after, onChanged }: ListProps): JSX.Elem
         ) : (
           <None>The queue has no dead-letter topic. Its dead records last as long as their topic keeps them.</None>
         )}
-        {!!page.value?.rows.length && action({ label: "Send all back", dialog: dialog() })}
+        <div class="actions">
+          {hasRows && action({ label: "Send all back", dialog: sendBack() })}
+          {letters && action({ label: "Redrive letters", dialog: redrive })}
+          {(hasRows || unlisted > 0n) && action({ label: "Discard all", dialog: discard() })}
+        </div>
       </div>
+      {unlisted > 0n && (
+        <Banner
+          tone="warning"
+          state={`${plural(unlisted, "further dead record is", "further dead records are")} only in the dead-letter topic.`}
+          next="“Redrive letters” retries them."
+        />
+      )}
       <Loaded from={page}>
         {({ rows }) => (
           <Table label="List of dead records" rows={rows} columns={columns} keyOf={tokenOf} empty={empty} />

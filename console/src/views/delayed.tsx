@@ -1,15 +1,15 @@
-/** Delayed records: their counts, their list, and their cancellation. */
+/** Delayed records: their counts, their list, their rescheduling and their cancellation. */
 import type { JSX } from "preact";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { DelayedRecord, TopicDelays } from "../../gen/delay_pb.js";
 import { delays } from "../api.js";
-import { cancelledText } from "../delay.js";
+import { cancelledText, delayMs, rescheduledText } from "../delay.js";
 import { bytes, count, duration, exactTime, localTime } from "../format.js";
 import { type Loading, useLoad } from "../load.js";
 import { onTopic } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { preview } from "../text.js";
-import { Action, type Closable, Dialog, useActions } from "../ui/form.js";
+import { Action, type Closable, Dialog, Field, useActions, type Values } from "../ui/form.js";
 import { Badge, Banner, Card, Empty, Loaded, Name, None, Stats } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 
@@ -94,6 +94,25 @@ function CancelDialog({ topic, id, onDone, close }: CancelProps): JSX.Element {
   );
 }
 
+function RescheduleDialog({ topic, id, onDone, close }: Required<CancelProps>): JSX.Element {
+  const reschedule = async ({ delay = "" }: Values): Promise<string> => {
+    const afterMs = { case: "afterMs" as const, value: delayMs(delay) };
+    const result = await delays.rescheduleDelayedRecords({ topic, ids: [id], due: afterMs });
+    onDone();
+    return rescheduledText(result);
+  };
+  return (
+    <Dialog title="Reschedule delayed records" submit="Reschedule" onSubmit={reschedule} close={close}>
+      <p>
+        All <Name text={`delayed records of ${topic} with the id “${id}”`} /> get a new due time.
+      </p>
+      <Field label="Delay" hint="From now on, such as 10m or 1h30m. With 0, they are delivered at once.">
+        <input name="delay" autocomplete="off" autocapitalize="none" required />
+      </Field>
+    </Dialog>
+  );
+}
+
 /** A delayed record, with a key that no other row has. */
 type Row = DelayedRecord & { key: string };
 
@@ -127,13 +146,22 @@ export function DelayedList({ topic, counts, params: { q = "", after = "" } }: L
   const dialog = (id?: string) => (close: () => void) => (
     <CancelDialog topic={topic} id={id} onDone={reload} close={close} />
   );
+  const reschedule = (id: string) => (close: () => void) => (
+    <RescheduleDialog topic={topic} id={id} onDone={reload} close={close} />
+  );
+  const actions = ({ id, undeliverable }: Row): JSX.Element => (
+    <>
+      {!undeliverable && action({ label: "Reschedule", subject: id, dialog: reschedule(id) })}{" "}
+      {action({ label: "Cancel", subject: id, dialog: dialog(id) })}
+    </>
+  );
   const columns: Column<Row>[] = [
     ["Due", (row) => (row.undeliverable ? <Badge tone="warning">Undeliverable</Badge> : due(row.dueMs))],
     ["Id", (row) => <Name text={row.id} />, "name"],
     ["Partition", (row) => row.partition, "number wide-only"],
     ["Key", (row) => start(row.record?.key, 42), "prose wide-only"],
     ["Value", (row) => start(row.record?.value, 81), "prose wide-only"],
-    ["Actions", ({ id }) => action({ label: "Cancel", subject: id, dialog: dialog(id) }), "actions-cell"],
+    ["Actions", actions, "actions-cell"],
   ];
   const hasUndeliverable = !!counts.value?.[0]?.undeliverableRecords;
   const empty = (

@@ -3,13 +3,15 @@ import type { ComponentChildren, JSX } from "preact";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Partition, Topic } from "../../gen/admin_pb.js";
 import type { ListOffsetsResult } from "../../gen/consumer_pb.js";
-import { admin, consumer } from "../api.js";
+import { GroupKind } from "../../gen/group_pb.js";
+import { admin, consumer, groups, queues } from "../api.js";
 import { bytes, count, plural } from "../format.js";
 import { useLoad } from "../load.js";
+import { ORDER_BY_KEY } from "../queue.js";
 import { onTopic } from "../rights.js";
 import { href } from "../route.js";
 import { Action, type Closable, Dialog, Field, type Values } from "../ui/form.js";
-import { Badge, Card, None, Unknown } from "../ui/parts.js";
+import { Badge, Banner, Card, None, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 interface Row {
@@ -75,6 +77,30 @@ export function PartitionTable({
   );
 }
 
+/** The queues that read a topic with order by key, as far as the user may see them. */
+async function orderedQueues(topic: string, call: { signal: AbortSignal }): Promise<string[]> {
+  const listed = await groups.listGroups({ topic, kinds: [GroupKind.QUEUE] }, call);
+  const ordered: string[] = [];
+  for (const { groupId } of listed.groups) {
+    const { settings } = await queues.describeQueue({ groupId, settingsOnly: true }, call);
+    if (settings.some(({ name, value }) => name === ORDER_BY_KEY && value === "true")) ordered.push(groupId);
+  }
+  return ordered;
+}
+
+function KeyOrderWarning({ topic }: { topic: string }): JSX.Element | null {
+  const { value = [], failure } = useLoad(topic, (call) => orderedQueues(topic, call), 0);
+  if (failure) return <Banner tone="neutral" state="Queues with order by key are not known." next={failure.message} />;
+  if (value.length === 0) return null;
+  return (
+    <Banner
+      tone="warning"
+      state={`New partitions break the order by key of these queues: ${value.join(", ")}.`}
+      next="To keep the order, stop the producers until the queues are empty."
+    />
+  );
+}
+
 function GrowDialog({ topic, close }: Closable & { topic: Topic }): JSX.Element {
   const now = topic.partitions.length;
   const grow = async ({ total }: Values): Promise<string> => {
@@ -83,7 +109,11 @@ function GrowDialog({ topic, close }: Closable & { topic: Topic }): JSX.Element 
   };
   return (
     <Dialog title="Add partitions" submit="Add" onSubmit={grow} close={close}>
-      <p>Partitions cannot be removed again. New records of a key may go to another partition than its old ones.</p>
+      <p>
+        Partitions cannot be removed again. New records of a key may go to another partition than its old ones, and a
+        repeat of an earlier message id may be stored again.
+      </p>
+      <KeyOrderWarning topic={topic.name} />
       <Field label="New total" hint={`The topic has ${plural(now, "partition")}.`}>
         <input name="total" type="number" min={now + 1} max={10_000} defaultValue={now + 1} required />
       </Field>

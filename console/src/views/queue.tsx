@@ -1,20 +1,20 @@
 /** One queue, with its tabs. */
 import type { JSX } from "preact";
-import { useContext } from "preact/hooks";
+import { useContext, useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import { GroupKind } from "../../gen/group_pb.js";
 import type { DescribeQueueResponse, QueuePartition, QueueWorker } from "../../gen/queue_pb.js";
 import { groups, queues } from "../api.js";
-import { compact, count, plural } from "../format.js";
+import { compact, count, plural, sum } from "../format.js";
 import { useLoad } from "../load.js";
 import { KEPT_SAMPLES, keyOf, topicsOf } from "../progress.js";
-import { explainQueue, type Totals, totalsOf } from "../queue.js";
+import { explainQueue, PAUSED, type Totals, totalsOf } from "../queue.js";
 import { Caller, onGroup } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { Chart } from "../ui/chart.js";
 import { FilteredEmpty } from "../ui/filtered.js";
 import { Action, type Closable, Dialog } from "../ui/form.js";
-import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Tabs } from "../ui/parts.js";
+import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Tabs, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import { DeadRecordList } from "./dead.js";
 import { Oldest, WaitingRecords } from "./queues.js";
@@ -54,6 +54,49 @@ function DeleteDialog({ queue, close }: Closable & { queue: DescribeQueueRespons
       {isBlocked && <HasMembers kind={GroupKind.QUEUE} members={queue.workers.length} />}
       <p>The queue forgets its settings, and which records are done or dead. No record is deleted.</p>
     </Dialog>
+  );
+}
+
+interface PauseProps extends Closable {
+  groupId: string;
+  /** Whether the dialog resumes the queue. */
+  isPaused: boolean;
+  onDone: () => void;
+}
+
+function PauseDialog({ groupId, isPaused, onDone, close }: PauseProps): JSX.Element {
+  // The dialog keeps its meaning if somebody else pauses or resumes the queue meanwhile.
+  const [resumes] = useState(isPaused);
+  const verb = resumes ? "Resume" : "Pause";
+  const change = async (): Promise<string> => {
+    await queues.configureQueue(resumes ? { groupId, unset: [PAUSED] } : { groupId, set: { [PAUSED]: "true" } });
+    onDone();
+    return `${verb}d the queue ${groupId}.`;
+  };
+  return (
+    <Dialog title={`${verb} ${groupId}`} submit={verb} onSubmit={change} close={close}>
+      <p>
+        {resumes ? "The workers get records again." : "The workers finish their running jobs, and get no new ones."}
+      </p>
+    </Dialog>
+  );
+}
+
+/** The numbers of records that have ended in each way, and of retries. */
+function Counters({ partitions }: { partitions: QueuePartition[] }): JSX.Element {
+  const total = (field: "acceptedTotal" | "retriedTotal" | "deadTotal" | "expiredTotal"): JSX.Element | string => {
+    if (partitions.some((one) => one[field] === undefined)) return <Unknown />;
+    return count(sum(partitions, (one) => one[field] ?? 0n));
+  };
+  return (
+    <Stats
+      items={[
+        ["Accepted so far", total("acceptedTotal")],
+        ["Retried so far", total("retriedTotal")],
+        ["Died so far", total("deadTotal")],
+        ["Expired so far", total("expiredTotal"), partitions.some((one) => one.expiredTotal) ? "warning" : undefined],
+      ]}
+    />
   );
 }
 
@@ -139,6 +182,7 @@ function Tab({ queue, samples, params, isLimited, onChanged }: TabProps): JSX.El
     default:
       return (
         <>
+          <Counters partitions={queue.partitions} />
           <Card title="Records since this view was opened">
             <Chart
               samples={samples}
@@ -194,6 +238,14 @@ export function Queue({ id, params }: { id: string; params: Params }): JSX.Eleme
   }));
   const actions = described && (
     <>
+      <Action
+        label={described.isPaused ? "Resume" : "Pause"}
+        subject="queue"
+        needs={onGroup(AccessOperation.ALTER_CONFIGS, id)}
+        dialog={(close) => (
+          <PauseDialog groupId={id} isPaused={described.isPaused} onDone={watched.reload} close={close} />
+        )}
+      />
       <Action
         label="Reset"
         subject="queue"

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { AccessOperation } from "../../gen/access_pb.js";
 import { GroupKind, type ListedGroup } from "../../gen/group_pb.js";
-import type { QueuePartition } from "../../gen/queue_pb.js";
+import type { DescribeQueueResponse, QueuePartition } from "../../gen/queue_pb.js";
 import { admin, groups, queues } from "../api.js";
 import { count, duration, plural } from "../format.js";
 import { useLoad } from "../load.js";
@@ -34,11 +34,12 @@ function QueueTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
   const described = useLoad(JSON.stringify(ids), (call) =>
     Promise.allSettled(ids.map((groupId) => queues.describeQueue({ groupId }, call))),
   );
-  const partitionsOf = ({ groupId }: ListedGroup): QueuePartition[] | undefined => {
+  const descriptionOf = ({ groupId }: ListedGroup): DescribeQueueResponse | undefined => {
     const result = described.value?.[ids.indexOf(groupId)];
-    if (result?.status !== "fulfilled") return undefined;
-    return result.value.partitions.filter((one) => !topic || one.topic === topic);
+    return result?.status === "fulfilled" ? result.value : undefined;
   };
+  const partitionsOf = (row: ListedGroup): QueuePartition[] | undefined =>
+    descriptionOf(row)?.partitions.filter((one) => !topic || one.topic === topic);
   const of = (show: (totals: Totals, topics: string[]) => JSX.Element | string) => (row: ListedGroup) => {
     const partitions = partitionsOf(row);
     if (partitions) return show(totalsOf(partitions), topicsOf(partitions));
@@ -50,6 +51,7 @@ function QueueTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
         <Name text={row.groupId} />
       </a>{" "}
       {partitionsOf(row)?.some((one) => one.problem) && <Badge tone="bad">Problem</Badge>}
+      {descriptionOf(row)?.isPaused && <Badge tone="warning">Paused</Badge>}
     </>
   );
   const columns: Column<ListedGroup>[] = [

@@ -103,6 +103,7 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
       payload: { case: "records", value: { records: [{ ...record, headers: [...record.headers, ...added] }] } },
     });
     if (delayIds[0]) return `The record waits for partition ${positions[0]?.partition}, with the id ${delayIds[0]}.`;
+    if (positions[0]?.repeat) return `Not written: offset ${positions[0].offset} has the same message id.`;
     return `Written to partition ${positions[0]?.partition} at offset ${positions[0]?.offset}.`;
   };
   return (
