@@ -37,9 +37,8 @@ async fn deleted_records_hold_nothing_up() {
     let held = queue.expect(&["a", "b"]).await;
     queue.settle(&held[0], Outcome::Release).await.unwrap();
     dev.cli(&["topic", "trim", "t", "--offset", "3"]).run().ok();
-    // A broker may have records in its cache for a moment, so the deleted ones can come once more.
     let printed = dev.cli(&["queue", "work", "q", "t", "--timeout-ms", "1000"]).run().ok().text();
-    assert!(printed.ends_with("d\n"), "{printed}");
+    assert_eq!(printed, "d\n");
     queue.accept(&held[1..]).await;
     await_counts(&dev, [0; 4]);
 }

@@ -64,6 +64,14 @@ impl Queue {
         self.available.iter().flatten().any(|at| is_wanted(*at))
     }
 
+    /// The number of records of these partitions that may be delivered together now. `None` if it is above `most`.
+    pub fn count_available(&self, is_wanted: impl Fn(TopicIdPartition) -> bool, most: i64) -> Option<i64> {
+        let wanted = self.available[DeliveryMode::Any as usize].iter().filter(|at| is_wanted(**at));
+        let partitions = wanted.filter_map(|at| self.partitions.get(at));
+        let mut counts = partitions.flat_map(|partition| partition.runs.offered_counts());
+        counts.try_fold(0, |sum, count| Some(sum + count).filter(|sum| *sum <= most))
+    }
+
     /// Locks records in the partitions for which `is_wanted` returns `true`. They may be delivered when the queue's
     /// changes are durable.
     pub fn lock(
@@ -158,10 +166,10 @@ impl Queue {
 impl Partition {
     /// Locks the first records that are offered in this mode, and subtracts them from the request.
     fn lock(&mut self, mode: DeliveryMode, request: &mut LockRequest, step: &mut Step<'_>) -> Grant {
-        let (mut ranges, duration) =
-            (Vec::<LockedRange>::new(), request.duration.unwrap_or(step.settings.lock));
-        let state =
-            State::Locked { holder: request.holder, until: step.now.steady + duration, duration, mode };
+        let mut ranges = Vec::<LockedRange>::new();
+        let duration = request.duration.unwrap_or(step.settings.lock);
+        let timeout_at = step.settings.job_timeout.map(|timeout| step.now.steady + timeout);
+        let state = State::locked(request.holder, mode, duration, timeout_at, step.now.steady);
         let most = if mode == DeliveryMode::Any { request.max_records } else { 1 };
         let mut left = most.min(step.settings.max_locks - self.runs.counts().locked);
         while left > 0
@@ -173,8 +181,17 @@ impl Partition {
             let count = (run.end - first).min(left).min(fitting);
             let (end, deliveries, bytes) =
                 (first + count, run.deliveries.saturating_add(1), (count * size).unsigned_abs());
-            self.replace(first..end, step, |run, _| {
-                Some(Run { state: state.clone(), deliveries, lock: request.lock_id, ..run })
+            self.replace(first..end, step, |mut run, step| {
+                if run.lock != 0 && step.is_extended {
+                    run.earlier_locks.add(run.lock);
+                }
+                Some(Run {
+                    state: state.clone(),
+                    deliveries,
+                    lock: request.lock_id,
+                    expired_lock: None,
+                    ..run
+                })
             });
             self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = cursor.delivered_end.max(end));
             (left, request.max_records, request.max_bytes) =

@@ -4,7 +4,7 @@
 //! ```text
 //!              lock             accept
 //!   scan ─► Ready ─► Locked ──────────► (ended)
-//!             ▲        │ release, or the lock expires
+//!             ▲        │ release, snooze, or the lock expires
 //!             │        ├────────► Paused ─► Ready
 //!             │ retry  │ reject, or the last delivery fails
 //!             └─ Dead ◄┘ ─► copied to the dead-letter topic
@@ -12,10 +12,14 @@
 //! A queue reads no records. It gives [`Order`]s to scan a log and to copy dead letters, and gets their results. It
 //! keeps only the records that have not ended, so a record that is stuck holds up nothing.
 
+mod dead;
 mod locks;
+mod marks;
 mod orders;
+mod outcomes;
 mod pages;
 mod partition;
+pub mod retention;
 mod runs;
 pub mod settings;
 mod state;
@@ -23,19 +27,26 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
+pub use dead::{Fate, Place, letter_checksum};
 pub use locks::{Grant, LockRequest, LockedRange};
+pub use marks::MarkKey;
 pub use orders::{CopyOrder, Order, Planning, ScanFrom, ScanOrder, ScanResult, Scanned};
-pub use partition::{DeadRange, Event, Outcome, Owner, PartitionSummary, Settled};
+pub use outcomes::{Outcome, Owner, Settled};
+pub use partition::{DeadRange, Event, PartitionSummary};
 pub use runs::{Counts, Holder};
 pub use settings::Settings;
 pub use state::{Queue, Time};
-pub use stored::{Cursor, Page, QueueChange, QueueRecord, QueueValue};
+pub use stored::{Cursor, Page, QueueChange, QueueRecord, QueueValue, Totals};
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The durations that a lock can have.
 pub const LOCK_DURATIONS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(12 * 3600);
+/// The values that a job timeout can have.
+const JOB_TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3600);
+/// How long a lock outlasts the job timeout, so that the worker can cancel the job before its redelivery.
+const TIME_TO_CANCEL: Duration = Duration::from_secs(1);
 /// The longest pause before a retry.
 pub const MAX_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// The most topics of one queue.

@@ -93,6 +93,17 @@ pub struct ScanResult {
     pub log_start: i64,
     /// Whether the log had nothing after `next`.
     pub is_at_end: bool,
+    /// The number of offsets that the scan has passed because the object store has lost their records.
+    pub lost_records: i64,
+}
+
+impl ScanResult {
+    /// The number of offsets that a scan from this offset has passed because they are below the log's start.
+    fn deleted_from(&self, from: i64) -> i64 {
+        // The log's start can advance after the records were read.
+        let first_listed = self.records.first().map_or(self.next, |records| records.offsets.start);
+        self.log_start.min(first_listed).saturating_sub(from).max(0)
+    }
 }
 
 /// An order to copy dead records.
@@ -128,6 +139,8 @@ pub(super) struct Progress {
     pub(super) unreadable_until: Option<Duration>,
     /// Whether a broker could not read records since the last scan that has worked.
     was_unreadable: bool,
+    /// Whether no scan has worked since a reset. The cursor may then be at records that were deleted long ago.
+    pub(super) was_reset: bool,
     /// Set while a scan is under way: whether it is expected to find records at once.
     scan: Option<bool>,
     is_at_end: bool,
@@ -138,6 +151,8 @@ pub(super) struct Progress {
     /// The number of dead ranges that need no copy, when orders were last given.
     dead_ranges: Option<usize>,
     is_copying: bool,
+    /// Whether a scan has compared the cursor with the log, and no later scan has failed.
+    pub(super) has_last_scan_worked: bool,
     scan_problem: Option<String>,
     pub(super) copy_problem: Option<String>,
 }
@@ -327,6 +342,7 @@ impl Partition {
             return false;
         }
         self.progress.scan_problem = result.as_ref().err().cloned();
+        self.progress.has_last_scan_worked = result.is_ok();
         self.progress.was_unreadable &= result.is_err();
         let Ok(result) = result else {
             // The next scan answers at once, and so shows that the problem is over.
@@ -345,38 +361,43 @@ impl Partition {
             return true;
         }
         let is_new = self.cursor.is_none();
-        let skips = !is_new && result.log_start > cursor.next;
+        let was_reset = std::mem::take(&mut self.progress.was_reset);
+        let skipped = if is_new || was_reset { 0 } else { result.deleted_from(cursor.next) };
         let first = self.runs.first_live().map_or(cursor.next, |(first, _)| first);
         for Scanned { offsets, key, timestamp, record_bytes } in result.records {
             if cursor.next <= offsets.start && offsets.start < offsets.end && offsets.end <= result.next {
                 cursor.next = offsets.end;
-                let (state, key) =
-                    (State::Ready(DeliveryMode::Any), key.filter(|_| step.settings.is_ordered));
-                let run = Run {
-                    end: offsets.end,
-                    state,
-                    deliveries: 0,
-                    lock: 0,
-                    was_lost: false,
-                    key,
-                    timestamp,
-                    record_bytes,
-                };
+                let key = key.filter(|_| step.settings.is_ordered);
+                let run = Run::ready(offsets.end, key, timestamp, record_bytes);
                 self.add(offsets.start, run, step);
             }
         }
         (cursor.next, cursor.epoch) = (result.next, result.epoch);
         (self.cursor, self.progress.is_at_end) = (Some(cursor), result.is_at_end);
-        // A locked record may still be accepted. A dead one that waits for its copy gets a letter without content.
-        let waits = |run: &Run| matches!(run.state, State::Ready(_) | State::Paused { .. });
-        if self.replace_all(0..result.log_start, step, waits, |_, _| None) > 0 || skips {
+        self.begin_marks(result.log_start, step);
+        let deleted = skipped + self.forget_deleted(result.log_start, step);
+        if deleted > 0 {
             step.events.push((step.at, Event::Deleted(first..result.log_start)));
         }
+        let expired = deleted.saturating_add(result.lost_records);
+        self.count(step, |totals| totals.expired = totals.expired.saturating_add(expired));
+        is_new || expired > 0
+    }
+
+    /// Forgets the records below the log's start. Returns how many of them were waiting for a delivery, or
+    /// were dead without a copy.
+    ///
+    /// A locked record stays, because it may still be accepted. A dead one that waits for its copy gets a letter
+    /// without content.
+    fn forget_deleted(&mut self, log_start: i64, step: &mut Step<'_>) -> i64 {
         let has_topic = step.settings.dead_letter_topic.is_some();
         let is_done =
             |run: &Run| matches!(run.state, State::Dead { is_copied, .. } if is_copied || !has_topic);
-        self.replace_all(0..result.log_start, step, is_done, |_, _| None);
-        is_new
+        let uncopied_before = self.runs.counts().uncopied;
+        self.replace_all(0..log_start, step, is_done, |_, _| None);
+        let dead_without_copy = uncopied_before - self.runs.counts().uncopied;
+        let waits = |run: &Run| matches!(run.state, State::Ready(_) | State::Paused { .. });
+        dead_without_copy + self.replace_all(0..log_start, step, waits, |_, _| None)
     }
 
     fn copy_order(&mut self, topic: &TopicName, step: &Step<'_>) -> Option<CopyOrder> {

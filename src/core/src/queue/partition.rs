@@ -1,12 +1,12 @@
 //! [`Partition`]: what happens to the records of one partition of a queue.
 
-use super::MAX_REASON_BYTES;
+use super::marks::Marks;
 use super::orders::Progress;
 use super::pages::{PAGE_OFFSETS, Pages, offsets_of};
-use super::runs::{Counts, DeliveryMode, Holder, Run, Runs, State, Workers};
+use super::runs::{Counts, DeliveryMode, Run, Runs, State, Workers};
 use super::settings::Settings;
 use super::state::Time;
-use super::stored::{Cursor, Page, QueueChange};
+use super::stored::{Cursor, Page, QueueChange, Totals};
 use crate::Timestamp;
 use crate::group::assignor::TopicIdPartition;
 use crate::planted::{Bug, planted};
@@ -14,43 +14,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The locks to which a settlement applies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Owner {
-    /// Those with this id.
-    Lock(u64),
-    /// Those of this holder.
-    Holder(Holder),
-}
-
-/// How a delivery ends or goes on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome<'a> {
-    /// The record has ended.
-    Accept,
-    /// The work has failed for this reason. Without a pause, the settings decide it.
-    Release(Option<Duration>, &'a str),
-    /// The record is dead for this reason.
-    Reject(&'a str),
-    /// The lock begins again, perhaps with another duration.
-    Renew(Option<Duration>),
-    /// The worker has not got the record, or has not finished with it. The delivery does not count.
-    Return,
-    /// The worker is gone, as the reason says. The record may be the cause.
-    Lose(Option<Duration>, &'a str),
-}
-
-/// What a settlement has found in its range, in runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Settled {
-    /// Runs to which it applied.
-    pub matched: usize,
-    /// Dead runs.
-    pub dead: usize,
-    /// Other runs, and one more if the range has offsets that the queue does not know.
-    pub other: usize,
-}
 
 /// Dead records with consecutive offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,6 +49,8 @@ pub enum Event {
     Deleted(Range<i64>),
     /// The log has lost its records from this offset on, and the queue reads what has replaced them.
     Truncated(i64),
+    /// The topic has got this partition and perhaps later ones, while the queue keeps the order of keys.
+    KeysMoved,
 }
 
 /// The state of a partition, for people.
@@ -99,6 +64,8 @@ pub struct PartitionSummary {
     pub counts: Counts,
     /// How many records have died.
     pub dead_total: i64,
+    /// The other totals. `None` if the feature level does not allow storing them.
+    pub totals: Option<Totals>,
     /// The timestamp of the first record that is neither accepted nor dead.
     pub oldest: Option<Timestamp>,
     /// Why records are not delivered or not copied.
@@ -110,7 +77,11 @@ pub(super) struct Step<'a> {
     pub(super) at: TopicIdPartition,
     pub(super) settings: &'a Settings,
     pub(super) now: Time,
+    /// Whether the cluster has [`JOB_CONTROL_LEVEL`](crate::metadata::features::JOB_CONTROL_LEVEL), so that
+    /// the stored state may have the fields of that level.
+    pub(super) is_extended: bool,
     pub(super) workers: &'a mut Workers,
+    pub(super) marks: &'a mut Marks,
     pub(super) events: &'a mut Vec<(TopicIdPartition, Event)>,
     /// The last version that a partition of the queue has got.
     pub(super) last_version: &'a mut u64,
@@ -118,7 +89,7 @@ pub(super) struct Step<'a> {
 
 impl Step<'_> {
     /// The state in which a run waits for a worker.
-    fn ready(&self, run: &Run) -> State {
+    pub(super) fn ready(&self, run: &Run) -> State {
         State::Ready(match run.deliveries {
             _ if !run.was_lost => DeliveryMode::Any,
             count if count.saturating_add(1) >= self.settings.max_deliveries => DeliveryMode::Alone,
@@ -135,6 +106,8 @@ pub(super) struct Partition {
     /// `None` until the start position is known.
     pub(super) cursor: Option<Cursor>,
     pub(super) progress: Progress,
+    /// Whether the topic's retention waits for this queue.
+    pub(super) is_held: bool,
     pages: Pages,
     /// The cursor in the log.
     stored_cursor: Option<Cursor>,
@@ -146,6 +119,9 @@ impl Partition {
     /// A partition with the cursor and the pages of the log.
     pub(super) fn load(cursor: Option<Cursor>, pages: BTreeMap<u32, Page>, step: &mut Step<'_>) -> Partition {
         let mut partition = Partition { cursor, stored_cursor: cursor, ..Partition::default() };
+        if planted(Bug::QueueForgetsTotals) {
+            partition.cursor = cursor.map(|cursor| Cursor { totals: Totals::default(), ..cursor });
+        }
         let end = cursor.map_or(0, |cursor| cursor.next);
         for (slot, page) in pages {
             // The page was checked when its record was decoded.
@@ -181,7 +157,7 @@ impl Partition {
         }
         let pages = self.pages.take_changes(|page| Page::of(page, self.runs.within(offsets_of(page)), now));
         changes.extend(pages.into_iter().map(|(slot, page)| QueueChange::Page(at, slot, page)));
-        if self.stored_cursor != self.cursor {
+        if self.has_unwritten_cursor() {
             self.stored_cursor = self.cursor;
             changes.push(QueueChange::Cursor(at, self.cursor));
         }
@@ -218,6 +194,11 @@ impl Partition {
                 step.events.push((step.at, Event::Died(died)));
             }
         }
+        if let State::Dead { is_copied, .. } = run.state
+            && (is_copied || step.settings.dead_letter_topic.is_some())
+        {
+            step.open_letters(&part);
+        }
         self.runs.put(part.start, run, step.workers);
     }
 
@@ -236,52 +217,18 @@ impl Partition {
         records
     }
 
-    /// Settles the records in a range that `owner` has locked.
-    pub(super) fn settle(
-        &mut self,
-        range: Range<i64>,
-        owner: Owner,
-        outcome: Outcome<'_>,
-        step: &mut Step<'_>,
-    ) -> Settled {
-        let is_unknown = self.cursor.is_none_or(|cursor| range.end > cursor.delivered_end);
-        let mut found = Settled { other: is_unknown.into(), ..Settled::default() };
-        let is_final = matches!(outcome, Outcome::Accept | Outcome::Reject(_));
-        let is_meant = |run: &Run| {
-            let is_owned = match (&run.state, owner) {
-                (State::Dead { .. }, _) => false,
-                (State::Locked { holder, .. }, Owner::Holder(wanted)) => *holder == wanted,
-                (State::Locked { .. }, Owner::Lock(id)) => run.lock == id,
-                // The lock has expired, but nobody else has got the record.
-                (_, Owner::Lock(id)) => is_final && id != 0 && run.lock == id,
-                (_, Owner::Holder(_)) => false,
-            };
-            match run.state {
-                _ if is_owned => found.matched += 1,
-                State::Dead { .. } => found.dead += 1,
-                _ => found.other += 1,
-            }
-            is_owned
-        };
-        self.replace_all(range, step, is_meant, |run, step| after(run, outcome, step));
-        found
+    /// Changes the totals, if the feature level allows storing them.
+    pub(super) fn count(&mut self, step: &Step<'_>, change: impl FnOnce(&mut Totals)) {
+        if let Some(cursor) = &mut self.cursor
+            && step.is_extended
+        {
+            change(&mut cursor.totals);
+        }
     }
 
-    /// Ends the locks for whose id and holder `is_meant` returns `true`. Returns whether there were any.
-    pub(super) fn end_locks(
-        &mut self,
-        is_meant: impl Fn(u64, Holder) -> bool,
-        outcome: Outcome<'_>,
-        step: &mut Step<'_>,
-    ) -> bool {
-        let meant = self.runs.locked().filter(
-            |(_, run)| matches!(run.state, State::Locked { holder, .. } if is_meant(run.lock, holder)),
-        );
-        let parts = Vec::from_iter(meant.map(|(first, run)| first..run.end));
-        for part in &parts {
-            self.replace(part.clone(), step, |run, step| after(run, outcome, step));
-        }
-        !parts.is_empty()
+    /// Whether the cursor differs from the one in the log.
+    pub(super) fn has_unwritten_cursor(&self) -> bool {
+        self.cursor != self.stored_cursor
     }
 
     /// Ends the locks and pauses whose time is over. Returns whether a lock has ended.
@@ -291,12 +238,9 @@ impl Partition {
         while let Some((_, first)) = self.runs.next_timer().filter(|(until, _)| *until <= step.now.steady) {
             let Some((_, run)) = self.runs.at_or_after(first) else { break };
             let part = first..run.end;
-            if matches!(run.state, State::Locked { .. }) {
+            if let State::Locked { timeout_at, .. } = run.state {
                 has_expired = true;
-                let outcome = Outcome::Lose(None, "the lock has expired");
-                self.replace(part, step, |run, step| {
-                    after(run, outcome, step).filter(|_| !planted(Bug::QueueForgetsExpired))
-                });
+                self.expire_lock(part, timeout_at, step);
             } else if let Some(run) = self.runs.take(part, step.workers) {
                 // The page has the end of the pause, so it need not be written.
                 self.runs.put(first, Run { state: step.ready(&run), ..run }, step.workers);
@@ -328,17 +272,13 @@ impl Partition {
         self.rewind(to, step);
         self.replace_all(0..to, step, |_| true, |_, _| None);
         self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = to);
+        self.progress.was_reset = true;
     }
 
     /// Lets dead records be delivered again. Returns their number.
     pub(super) fn retry_dead(&mut self, range: Range<i64>, step: &mut Step<'_>) -> i64 {
-        let again = |run| Run {
-            state: State::Ready(DeliveryMode::Any),
-            deliveries: 0,
-            lock: 0,
-            was_lost: false,
-            ..run
-        };
+        let again =
+            |run| Run { state: State::Ready(DeliveryMode::Any), deliveries: 0, was_lost: false, ..run };
         self.replace_all(
             range,
             step,
@@ -347,17 +287,21 @@ impl Partition {
         )
     }
 
-    /// The number of dead runs that need no copy.
+    /// Whether dead runs without a copy must not be forgotten. They then count like unsettled runs.
+    fn keeps_uncopied(&self, step: &Step<'_>) -> bool {
+        self.is_held || step.settings.dead_letter_topic.is_some()
+    }
+
+    /// The number of dead runs that may be forgotten.
     pub(super) fn finished_dead_ranges(&self, step: &Step<'_>) -> usize {
-        let without_topic = step.settings.dead_letter_topic.is_none().then(|| self.runs.dead(false).len());
-        self.runs.dead(true).len() + without_topic.unwrap_or(0)
+        let uncopied = if self.keeps_uncopied(step) { 0 } else { self.runs.dead(false).len() };
+        self.runs.dead(true).len() + uncopied
     }
 
     /// The number of the other runs. A long run counts once for each page, because it is loaded in such parts.
     pub(super) fn size(&self, step: &Step<'_>) -> usize {
         let Counts { ready, locked, paused, uncopied, .. } = self.runs.counts();
-        let records =
-            ready + locked + paused + if step.settings.dead_letter_topic.is_some() { uncopied } else { 0 };
+        let records = ready + locked + paused + if self.keeps_uncopied(step) { uncopied } else { 0 };
         (self.runs.len() - self.finished_dead_ranges(step)).max((records / PAGE_OFFSETS) as usize)
     }
 
@@ -379,51 +323,9 @@ impl Partition {
             scanned: self.cursor.map_or(0, |cursor| cursor.next),
             counts: self.runs.counts(),
             dead_total: self.cursor.map_or(0, |cursor| cursor.dead_total),
+            totals: Some(self.cursor.unwrap_or_default().totals),
             oldest: first.map(|(_, run)| run.timestamp),
             problem: self.progress.problem(self.runs.counts()),
         }
     }
-}
-
-/// What becomes of a delivered run. `None`: it has ended.
-fn after(run: Run, outcome: Outcome<'_>, step: &Step<'_>) -> Option<Run> {
-    let dead = |reason: &str| State::Dead { reason: shortened(reason).into(), is_copied: false };
-    let (pause, reason, was_lost) = match outcome {
-        Outcome::Accept => return None,
-        Outcome::Reject(reason) => {
-            return Some(Run { state: dead(&explained("rejected", reason)), lock: 0, ..run });
-        }
-        Outcome::Renew(wanted) => {
-            let State::Locked { holder, duration, mode, .. } = run.state else { return Some(run) };
-            let duration = wanted.unwrap_or(duration);
-            return Some(Run {
-                state: State::Locked { holder, until: step.now.steady + duration, duration, mode },
-                ..run
-            });
-        }
-        Outcome::Return => {
-            let run = Run { deliveries: run.deliveries.saturating_sub(1), lock: 0, ..run };
-            return Some(Run { state: step.ready(&run), ..run });
-        }
-        Outcome::Release(pause, reason) => (pause, reason, false),
-        Outcome::Lose(pause, reason) => (pause, reason, true),
-    };
-    let run = Run { was_lost, lock: if was_lost { run.lock } else { 0 }, ..run };
-    let state = match pause.unwrap_or_else(|| step.settings.pause_after(run.deliveries)) {
-        _ if run.deliveries >= step.settings.max_deliveries => {
-            dead(&explained("the last delivery has failed", reason))
-        }
-        Duration::ZERO => step.ready(&run),
-        pause => State::Paused { until: step.now.steady + pause, pause },
-    };
-    Some(Run { state, ..run })
-}
-
-fn explained(what: &str, reason: &str) -> String {
-    if reason.is_empty() { what.to_owned() } else { format!("{what}: {}", shortened(reason)) }
-}
-
-fn shortened(reason: &str) -> &str {
-    let end = (0..=reason.len().min(MAX_REASON_BYTES)).rfind(|end| reason.is_char_boundary(*end));
-    &reason[..end.unwrap_or(0)]
 }

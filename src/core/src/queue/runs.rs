@@ -1,5 +1,6 @@
 //! [`Runs`]: the records of one partition that have not ended, with the indexes that make each step cheap.
 
+use super::TIME_TO_CANCEL;
 use crate::Timestamp;
 use crate::planted::{Bug, planted};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,12 +47,53 @@ impl DeliveryMode {
 pub(super) enum State {
     /// They wait for a worker.
     Ready(DeliveryMode),
-    /// A worker has them.
-    Locked { holder: Holder, until: Duration, duration: Duration, mode: DeliveryMode },
+    /// A worker has them. `timeout_at` is the time of the job timeout.
+    Locked {
+        holder: Holder,
+        until: Duration,
+        duration: Duration,
+        timeout_at: Option<Duration>,
+        mode: DeliveryMode,
+    },
     /// They wait for the end of a pause.
     Paused { until: Duration, pause: Duration },
     /// They are not delivered any more.
     Dead { reason: Arc<str>, is_copied: bool },
+}
+
+impl State {
+    /// A lock that begins `now`. It ends after `duration`, or shortly after the job timeout if that is earlier.
+    pub(super) fn locked(
+        holder: Holder,
+        mode: DeliveryMode,
+        duration: Duration,
+        timeout_at: Option<Duration>,
+        now: Duration,
+    ) -> State {
+        let latest = timeout_at.map_or(Duration::MAX, |at| at + TIME_TO_CANCEL);
+        State::Locked { holder, until: latest.min(now + duration), duration, timeout_at, mode }
+    }
+}
+
+/// The ids of a run's expired locks from before its last delivery, oldest first. Their workers may still
+/// finish the job.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct EarlierLocks(Vec<u64>);
+
+impl EarlierLocks {
+    /// The most ids. Older ones are forgotten.
+    const MAX: usize = 8;
+
+    pub(super) fn ids(&self) -> &[u64] {
+        &self.0
+    }
+
+    pub(super) fn add(&mut self, id: u64) {
+        if self.0.len() == Self::MAX {
+            self.0.remove(0);
+        }
+        self.0.push(id);
+    }
 }
 
 /// Records with consecutive offsets and the same state.
@@ -63,6 +105,9 @@ pub(super) struct Run {
     pub(super) deliveries: u16,
     /// The id of the present lock, or of the last one if that has expired. Otherwise 0.
     pub(super) lock: u64,
+    pub(super) earlier_locks: EarlierLocks,
+    /// The state before `lock` expired, for late renewals and Kafka's late acknowledgements. It is not stored.
+    pub(super) expired_lock: Option<Arc<State>>,
     /// Whether the last delivery ended without a word from the worker.
     pub(super) was_lost: bool,
     /// The hash of the records' key, if the queue keeps the order of keys.
@@ -71,6 +116,24 @@ pub(super) struct Run {
     pub(super) timestamp: Timestamp,
     /// The estimated size of one record.
     pub(super) record_bytes: u32,
+}
+
+impl Run {
+    /// Records that wait for their first delivery.
+    pub(super) fn ready(end: i64, key: Option<u32>, timestamp: Timestamp, record_bytes: u32) -> Run {
+        Run {
+            end,
+            state: State::Ready(DeliveryMode::Any),
+            deliveries: 0,
+            lock: 0,
+            earlier_locks: EarlierLocks::default(),
+            expired_lock: None,
+            was_lost: false,
+            key,
+            timestamp,
+            record_bytes,
+        }
+    }
 }
 
 /// The numbers of records in each state.
@@ -144,6 +207,19 @@ impl Runs {
     pub(super) fn offered(&self, mode: DeliveryMode) -> Option<(i64, &Run)> {
         let first = *self.offered[mode as usize].first()?;
         Some((first, self.live.get(&first)?))
+    }
+
+    /// For each run that may be delivered together with others: how many of its records may be delivered now.
+    pub(super) fn offered_counts(&self) -> impl Iterator<Item = i64> {
+        self.offered[DeliveryMode::Any as usize].iter().filter_map(|first| {
+            let run = self.live.get(first)?;
+            Some(if run.key.is_some() { 1 } else { run.end - first })
+        })
+    }
+
+    /// Whether a live run is the next of its key, and no other record of that key is locked.
+    pub(super) fn is_next_of_key(&self, first: i64, key: u32) -> bool {
+        self.by_key.range((key, false, i64::MIN)..).next() == Some(&(key, true, first))
     }
 
     pub(super) fn locked(&self) -> impl Iterator<Item = (i64, &Run)> {

@@ -1,6 +1,6 @@
 //! The settings of a queue. They have Kafka's names where Kafka has such a setting.
 
-use super::{LOCK_DURATIONS, MAX_PAUSE};
+use super::{JOB_TIMEOUTS, LOCK_DURATIONS, MAX_PAUSE, TIME_TO_CANCEL};
 use crate::backoff::doubled;
 use crate::config::{Kind, Overrides, Unit, Value, echo, number_with_unit};
 use crate::metadata::command::Refusal;
@@ -24,6 +24,10 @@ pub const START: &str = "share.auto.offset.reset";
 pub const ISOLATION: &str = "share.isolation.level";
 /// The name of the setting for the order by key.
 pub const ORDER_BY_KEY: &str = "share.order.by.key";
+/// The name of the setting for the job timeout.
+pub const JOB_TIMEOUT: &str = "share.job.timeout.ms";
+/// The name of the setting that pauses a queue.
+pub const PAUSED: &str = "share.paused";
 /// The name of the setting for the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
@@ -65,6 +69,10 @@ pub struct Settings {
     pub dead_letter_topic: Option<TopicName>,
     /// Whether workers may renew locks.
     pub may_renew: bool,
+    /// The time after which a delivery fails, even if its lock is renewed.
+    pub job_timeout: Option<Duration>,
+    /// Whether the queue delivers nothing.
+    pub is_paused: bool,
     /// After this time without a heartbeat, a worker is no longer listed.
     pub session_timeout: Duration,
     /// The time between two heartbeats of Kafka's clients.
@@ -94,7 +102,7 @@ enum Form {
 }
 
 /// All settings, ordered by name.
-pub static KEYS: [Key; 13] = [
+pub static KEYS: [Key; 15] = [
     Key {
         name: "errors.deadletterqueue.copy.record.enable",
         default: "true",
@@ -119,7 +127,7 @@ pub static KEYS: [Key; 13] = [
             to.start = match text {
                 "earliest" => Start::Earliest,
                 "latest" => Start::Latest,
-                _ => Start::Within(duration(text.strip_prefix("by_duration:")?)?),
+                _ => Start::Within(parse_duration(text.strip_prefix("by_duration:")?).ok()?),
             };
             Some(())
         }),
@@ -149,6 +157,14 @@ pub static KEYS: [Key; 13] = [
         }),
     },
     Key {
+        name: JOB_TIMEOUT,
+        default: "0",
+        doc: "A delivery fails after this time, even if its lock is renewed. At least 1 s, or 0 for no limit.",
+        form: Form::Time(Duration::ZERO, *JOB_TIMEOUTS.end(), |to, time| {
+            to.job_timeout = (!time.is_zero()).then_some(time)
+        }),
+    },
+    Key {
         name: ORDER_BY_KEY,
         default: "false",
         doc: "Whether a record waits until the earlier records with its key in its partition are accepted or dead.",
@@ -159,6 +175,12 @@ pub static KEYS: [Key; 13] = [
         default: "2000",
         doc: "The most locked records in one partition. Records that wait for a retry do not count.",
         form: Form::Number(1, 100_000, |to, count| to.max_locks = count),
+    },
+    Key {
+        name: PAUSED,
+        default: "false",
+        doc: "Whether the queue delivers nothing. Workers stay connected, and can finish their jobs.",
+        form: Form::Flag(|to, flag| to.is_paused = flag),
     },
     Key {
         name: LOCK_DURATION,
@@ -238,7 +260,8 @@ impl Key {
     ///
     /// Errors: `INVALID_CONFIG`.
     pub fn normalize(&self, given: &str) -> Result<String, Refusal> {
-        self.set(&mut Settings::default(), given)
+        let text = self.set(&mut Settings::default(), given)?;
+        Ok(if self.name == START { start_in_seconds(&text).unwrap_or(text) } else { text })
     }
 
     fn set(&self, to: &mut Settings, given: &str) -> Result<String, Refusal> {
@@ -281,6 +304,21 @@ impl Settings {
         settings
     }
 
+    /// Checks that the job timeout is not too short.
+    pub(super) fn check_job_timeout(&self) -> Result<(), Refusal> {
+        if self.job_timeout.is_none_or(|timeout| JOB_TIMEOUTS.contains(&timeout)) {
+            return Ok(());
+        }
+        let message = format!("{JOB_TIMEOUT} must be 0, or at least 1000 ms; add a unit, as in 30s");
+        Err(Refusal::field(ErrorCode::InvalidConfig, JOB_TIMEOUT, message))
+    }
+
+    /// How long a new lock lasts without a renewal, if its worker has asked for the duration `wanted`.
+    pub fn first_lock(&self, wanted: Option<Duration>) -> Duration {
+        let duration = wanted.unwrap_or(self.lock);
+        self.job_timeout.map_or(duration, |timeout| duration.min(timeout + TIME_TO_CANCEL))
+    }
+
     /// The pause after a record's delivery with this number has failed.
     pub fn pause_after(&self, deliveries: u16) -> Duration {
         doubled(
@@ -291,23 +329,16 @@ impl Settings {
     }
 }
 
-/// Parses a duration with a unit, or in the form `PnDTnHnMn.nS` of ISO 8601, as Kafka does.
-fn duration(text: &str) -> Option<Duration> {
-    let upper = text.to_ascii_uppercase();
-    let Some(iso) = upper.strip_prefix('P') else { return parse_duration(text).ok() };
-    let (days, time) = iso.split_once('T').unwrap_or((iso, ""));
-    let (mut total, mut parts) = (Duration::ZERO, 0);
-    for (mut rest, units) in [(days, &[('D', 86_400)][..]), (time, &[('H', 3_600), ('M', 60), ('S', 1)][..])]
-    {
-        for (unit, seconds) in units {
-            let Some((number, after)) = rest.split_once(*unit) else { continue };
-            let time = Duration::try_from_secs_f64(number.parse().ok()?).ok()?;
-            total = total.checked_add(time.checked_mul(*seconds)?)?;
-            (rest, parts) = (after, parts + 1);
-        }
-        rest.is_empty().then_some(())?;
+/// Rewrites a start position that coordinators before version 0.11 could not read. They know only one whole
+/// number with a short unit, and ISO 8601 without weeks. `None`: the text can be stored as it is.
+fn start_in_seconds(start: &str) -> Option<String> {
+    let text = start.strip_prefix("by_duration:")?;
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_iso = text.starts_with(['P', 'p']) && text.chars().all(|c| "0123456789.PDTHMSpdthms".contains(c));
+    if is_iso || ["", "ms", "s", "m", "h", "d"].contains(&unit) {
+        return None;
     }
-    (parts > 0).then_some(total)
+    Some(format!("by_duration:PT{}S", parse_duration(text).ok()?.as_secs_f64()))
 }
 
 #[cfg(test)]
@@ -337,9 +368,16 @@ mod tests {
     }
 
     #[test]
-    fn durations_have_kafkas_form_or_a_unit() {
-        let seconds = |text| duration(text).map(|time| time.as_secs_f64());
-        assert_eq!(["P1DT1H1M1.5S", "pt2m", "2m"].map(seconds), [Some(90_061.5), Some(120.0), Some(120.0)]);
-        assert_eq!(["P", "PT", "PT-1H", "P1H", "PT1S1M", "PT1e99H", ""].map(seconds), [None; 7]);
+    fn a_start_is_stored_in_a_form_that_older_coordinators_read() {
+        for (given, stored) in [
+            ("2m", "2m"),
+            ("P1DT1H1M1.5S", "P1DT1H1M1.5S"),
+            ("1h30m", "PT5400S"),
+            ("1.5s", "PT1.5S"),
+            ("P1W", "PT604800S"),
+        ] {
+            let normalized = Key::find(START).unwrap().normalize(&format!("by_duration:{given}"));
+            assert_eq!(normalized.unwrap(), format!("by_duration:{stored}"));
+        }
     }
 }

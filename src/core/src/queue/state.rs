@@ -2,16 +2,19 @@
 
 use super::MAX_TOPICS;
 use super::locks::Draining;
+use super::marks::{Mark, Marks};
 use super::orders::Progress;
-use super::partition::{DeadRange, Event, Outcome, Owner, Partition, PartitionSummary, Settled, Step};
+use super::outcomes::{Outcome, Owner, Settled};
+use super::partition::{DeadRange, Event, Partition, PartitionSummary, Step};
 use super::runs::{DeliveryMode, Holder, Run, Workers};
 use super::settings::{DEAD_LETTER_TOPIC, Key, ORDER_BY_KEY, Settings};
 use super::stored::{Cursor, Page, QueueChange, QueueValue};
 use crate::access::Reader;
 use crate::config::Overrides;
-use crate::group::TopicLookup;
 use crate::group::assignor::TopicIdPartition;
+use crate::group::{OFFSETS_TOPIC, TopicLookup};
 use crate::metadata::command::Refusal;
+use crate::metadata::features::JOB_CONTROL_LEVEL;
 use crate::{ErrorCode, PartitionId, Timestamp, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -43,7 +46,10 @@ pub struct Queue {
     /// The records of the log, until the start.
     loaded: BTreeMap<TopicIdPartition, (Option<Cursor>, BTreeMap<u32, Page>)>,
     is_stored: bool,
+    /// See [`Step::is_extended`].
+    pub(super) is_extended: bool,
     pub(super) workers: Workers,
+    pub(super) marks: Marks,
     pub(super) draining: Option<Draining>,
     pub(super) last_served: Option<TopicIdPartition>,
     last_version: u64,
@@ -83,6 +89,10 @@ impl Queue {
                 (self.is_stored, self.value) = (value.is_some(), value.unwrap_or_default());
                 None
             }
+            QueueChange::Marks(key, word) => {
+                self.marks.replay(key, word);
+                None
+            }
             QueueChange::Cursor(at, cursor) => {
                 self.loaded.entry(at).or_default().0 = cursor;
                 Some(at)
@@ -101,7 +111,7 @@ impl Queue {
         }) {
             self.loaded.remove(&at);
         }
-        self.is_stored || !self.loaded.is_empty()
+        self.is_stored || !self.loaded.is_empty() || !self.marks.is_empty()
     }
 
     /// Starts the queue. Each lock of the log begins again. The versions of its partitions count up from `version`,
@@ -116,6 +126,11 @@ impl Queue {
                 partition.progress = Progress::new(step);
             });
         }
+    }
+
+    /// Sets the cluster's feature level, which decides what the queue may store.
+    pub fn set_feature_level(&mut self, level: u16) {
+        self.is_extended = level >= JOB_CONTROL_LEVEL;
     }
 
     /// The settings.
@@ -170,6 +185,7 @@ impl Queue {
             value.overrides.insert(name.clone(), Key::find(name)?.normalize(given)?);
         }
         let settings = Settings::of(&value.overrides, value.is_from_kafka);
+        settings.check_job_timeout()?;
         if set.contains_key(DEAD_LETTER_TOPIC) || settings.dead_letter_topic.is_none() {
             value.dead_letter_owner = caller.filter(|_| settings.dead_letter_topic.is_some()).cloned();
         }
@@ -231,8 +247,17 @@ impl Queue {
         room: usize,
         now: Time,
     ) -> Result<bool, Refusal> {
-        let new = names.filter(|name| !self.value.topics.contains_key(*name));
-        let mut new = BTreeMap::from_iter(new.map(|name| (name.clone(), topics.topic(name))));
+        let mut new = BTreeMap::new();
+        for name in names {
+            if name.as_str() == OFFSETS_TOPIC {
+                let message =
+                    format!("a queue cannot read {name}, because each delivery writes a record there");
+                return Err(Refusal::field(ErrorCode::InvalidRequest, "topics", message));
+            }
+            if !self.value.topics.contains_key(name) {
+                new.insert(name.clone(), topics.topic(name));
+            }
+        }
         if new.is_empty() {
             return Ok(false);
         }
@@ -283,6 +308,7 @@ impl Queue {
                 added.insert(at);
             }
         }
+        self.note_moved_keys(&added);
         self.served = served;
         self.partitions.extend(added.iter().map(|at| (*at, Partition::default())));
         self.change_all(now, |partition, step| {
@@ -290,6 +316,16 @@ impl Queue {
                 partition.progress = Progress::new(step);
             }
         });
+    }
+
+    /// Adds an event for each topic of an ordered queue that gets more partitions.
+    fn note_moved_keys(&mut self, added: &Partitions) {
+        for at in added {
+            let previous = TopicIdPartition { partition: PartitionId(at.partition.get() - 1), ..*at };
+            if self.settings.is_ordered && self.partitions.contains_key(&previous) {
+                self.events.push((*at, Event::KeysMoved));
+            }
+        }
     }
 
     /// The topics of which the queue has state, although they do not exist.
@@ -301,6 +337,7 @@ impl Queue {
     pub fn forget_topic(&mut self, id: Option<TopicId>, name: Option<&TopicName>, now: Time) {
         self.is_value_changed |= name.and_then(|name| self.value.topics.remove(name)).is_some();
         self.served.retain(|served, _| Some(*served) != id);
+        self.marks.delete(|(mark, at)| mark != Mark::Handled && Some(at.topic) == id);
         for at in Vec::from_iter(self.partitions.keys().copied().filter(|at| Some(at.topic) == id)) {
             let deletion = self.change(at, now, |partition, step| {
                 let deletion = Vec::from_iter(partition.deletion(at));
@@ -315,7 +352,8 @@ impl Queue {
     /// The records that delete the queue from the log.
     pub fn into_deletion(self) -> Vec<QueueChange> {
         let partitions = self.partitions.iter().flat_map(|(at, partition)| partition.deletion(*at));
-        self.deletions.into_iter().chain(partitions).chain([QueueChange::Queue(None)]).collect()
+        let marks = self.marks.into_deletion();
+        self.deletions.into_iter().chain(partitions).chain(marks).chain([QueueChange::Queue(None)]).collect()
     }
 
     /// Settles the records at these offsets that `owner` has locked.
@@ -352,11 +390,6 @@ impl Queue {
         self.change(at, now, |partition, step| partition.reset(offset, step));
     }
 
-    /// Lets the dead records at these offsets be delivered again. Returns their number.
-    pub fn retry_dead(&mut self, at: TopicIdPartition, offsets: Range<i64>, now: Time) -> i64 {
-        self.change(at, now, |partition, step| partition.retry_dead(offsets, step)).unwrap_or(0)
-    }
-
     /// The dead records of a partition from an offset on, in order.
     pub fn dead(&self, at: TopicIdPartition, from: i64) -> impl Iterator<Item = DeadRange> {
         let partition =
@@ -374,7 +407,8 @@ impl Queue {
 
     /// The state of a partition, for people.
     pub fn summary(&self, at: TopicIdPartition) -> Option<PartitionSummary> {
-        self.partitions.get(&at).map(Partition::summary)
+        let summary = self.partitions.get(&at)?.summary();
+        Some(PartitionSummary { totals: summary.totals.filter(|_| self.is_extended), ..summary })
     }
 
     /// When [`tick`](Self::tick) must be called next, as [`Time::steady`].
@@ -399,17 +433,28 @@ impl Queue {
         has_expired
     }
 
+    /// Whether scans have advanced a cursor since the last write.
+    pub fn has_unwritten_cursor(&self) -> bool {
+        self.changed.iter().filter_map(|at| self.partitions.get(at)).any(Partition::has_unwritten_cursor)
+    }
+
     /// The records that bring the log up to date, in the order in which they must be written.
     pub fn take_changes(&mut self, now: Time) -> Vec<QueueChange> {
         let mut changes = std::mem::take(&mut self.deletions);
         if std::mem::take(&mut self.is_value_changed) {
             changes.push(QueueChange::Queue(Some(self.value.clone())));
         }
+        if self.is_extended && self.settings.dead_letter_topic.is_some() {
+            self.marks.begin_storing();
+        }
+        // A record is marked before it leaves its page, and leaves its page before its claim ends.
+        changes.extend(self.marks.take_changes(&[Mark::Open]));
         for at in std::mem::take(&mut self.changed) {
             if let Some(partition) = self.partitions.get_mut(&at) {
                 partition.take_changes(at, now, &mut changes);
             }
         }
+        changes.extend(self.marks.take_changes(&[Mark::Claimed, Mark::Handled]));
         changes
     }
 
@@ -434,9 +479,17 @@ impl Queue {
         let is_served = self.name_of(at).is_some();
         let partition = self.partitions.get_mut(&at)?;
         let (ranges, timer) = (partition.runs.len(), partition.next_timer());
-        let (workers, events, last_version) = (&mut self.workers, &mut self.events, &mut self.last_version);
-        let result =
-            change(partition, &mut Step { at, settings: &self.settings, now, workers, events, last_version });
+        let mut step = Step {
+            at,
+            settings: &self.settings,
+            marks: &mut self.marks,
+            now,
+            is_extended: self.is_extended,
+            workers: &mut self.workers,
+            events: &mut self.events,
+            last_version: &mut self.last_version,
+        };
+        let result = change(partition, &mut step);
 
         self.ranges = self.ranges + partition.runs.len() - ranges;
         if timer != partition.next_timer() {
@@ -447,14 +500,15 @@ impl Queue {
             let _ = if is_in { partitions.insert(at) } else { partitions.remove(&at) };
         };
         let (runs, progress) = (&partition.runs, &partition.progress);
+        let delivers = is_served && !self.settings.is_paused;
         let has_room = runs.counts().locked < self.settings.max_locks;
         let offered = DeliveryMode::ALL.map(|mode| runs.offered(mode).is_some());
         for (available, is_offered) in self.available.iter_mut().zip(offered) {
-            set(available, is_served && is_offered && has_room && !progress.is_unreadable());
+            set(available, delivers && is_offered && has_room && !progress.is_unreadable());
         }
         set(
             &mut self.limited,
-            is_served && if offered.contains(&true) { !has_room } else { progress.is_full },
+            delivers && if offered.contains(&true) { !has_room } else { progress.is_full },
         );
         set(&mut self.catching_up, is_served && progress.is_catching_up());
         set(&mut self.with_locks, runs.counts().locked > 0);

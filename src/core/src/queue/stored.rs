@@ -3,8 +3,9 @@
 //! A partition's cursor has an offset. A record below it has ended unless a page lists it. Pages are written before a
 //! cursor that advances, and after one that goes back. So each prefix of the log is a state that loses no record.
 
+use super::marks::MarkKey;
 use super::pages::{PAGE_OFFSETS, offsets_of};
-use super::runs::{DeliveryMode, Holder, Run, State};
+use super::runs::{DeliveryMode, EarlierLocks, Holder, Run, State};
 use super::state::Time;
 use super::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES};
 use crate::access::Reader as Caller;
@@ -22,6 +23,7 @@ use std::time::Duration;
 const QUEUE_KEY: i16 = 120;
 const CURSOR_KEY: i16 = 121;
 const PAGE_KEY: i16 = 122;
+const MARKS_KEY: i16 = 125;
 const PAGE_FORMAT: u8 = 1;
 /// No partition has as many pages. Loading takes time for each slot below the highest.
 const MAX_SLOTS: u32 = 1 << 21;
@@ -36,6 +38,9 @@ const STATE_BITS: u8 = 0x07;
 const HAS_KEY: u8 = 0x08;
 const HAS_LOCK: u8 = 0x10;
 const WAS_LOST: u8 = 0x20;
+// These two need `JOB_CONTROL_LEVEL`.
+const HAS_EARLIER_LOCKS: u8 = 0x40;
+const HAS_TIMEOUT: u8 = 0x80;
 
 /// A record of a queue.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,6 +60,8 @@ pub enum QueueChange {
     Cursor(TopicIdPartition, Option<Cursor>),
     /// The page in a slot of a partition.
     Page(TopicIdPartition, u32, Option<Page>),
+    /// One word of what the queue knows about dead letters.
+    Marks(MarkKey, Option<u128>),
 }
 
 /// The stored state of the queue itself.
@@ -83,6 +90,26 @@ pub struct Cursor {
     pub delivered_end: i64,
     /// How many records have died.
     pub dead_total: i64,
+    /// The other totals.
+    #[serde(default, skip_serializing_if = "Totals::is_zero")]
+    pub totals: Totals,
+}
+
+/// The counters of a partition. They only grow, also across a reset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Totals {
+    /// The accepted records.
+    pub accepted: i64,
+    /// The failed deliveries, apart from those after which the record was dead.
+    pub retried: i64,
+    /// The records that were deleted from the log before they were accepted or dead.
+    pub expired: i64,
+}
+
+impl Totals {
+    fn is_zero(&self) -> bool {
+        *self == Totals::default()
+    }
 }
 
 /// The encoded runs of one page.
@@ -92,17 +119,23 @@ pub struct Page(Vec<u8>);
 impl QueueRecord {
     /// Encodes the key and the value.
     pub fn encode(self) -> (Vec<u8>, Option<Vec<u8>>) {
-        let (kind, at, slot, value) = match self.change {
+        let (kind, at, suffix, value) = match self.change {
             QueueChange::Queue(value) => (QUEUE_KEY, None, None, value.as_ref().map(pack)),
             QueueChange::Cursor(at, cursor) => (CURSOR_KEY, Some(at), None, cursor.as_ref().map(pack)),
-            QueueChange::Page(at, slot, page) => (PAGE_KEY, Some(at), Some(slot), page.map(|page| page.0)),
+            QueueChange::Page(at, slot, page) => {
+                (PAGE_KEY, Some(at), Some(slot.to_be_bytes().to_vec()), page.map(|page| page.0))
+            }
+            QueueChange::Marks(key, word) => {
+                let value = word.map(|word| word.to_be_bytes().to_vec());
+                (MARKS_KEY, Some(key.partition()), Some(key.suffix()), value)
+            }
         };
         let mut key = kind.to_be_bytes().to_vec();
         put_text(&mut key, self.group.as_str());
         if let Some(at) = at {
             key.extend(at.topic.0.into_iter().chain(at.partition.get().to_be_bytes()));
         }
-        key.extend(slot.into_iter().flat_map(u32::to_be_bytes));
+        key.extend(suffix.unwrap_or_default());
         (key, value)
     }
 
@@ -112,7 +145,7 @@ impl QueueRecord {
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<QueueRecord, RecordError> {
         let mut key = Reader::new(key);
         let kind = i16::from_be_bytes(key.take()?);
-        if ![QUEUE_KEY, CURSOR_KEY, PAGE_KEY].contains(&kind) {
+        if ![QUEUE_KEY, CURSOR_KEY, PAGE_KEY, MARKS_KEY].contains(&kind) {
             return Err(RecordError::UnknownKind(kind));
         }
         let group =
@@ -128,6 +161,8 @@ impl QueueRecord {
                 let cursor: Option<Cursor> = value.map(unpack).transpose()?;
                 check(cursor.is_none_or(|cursor| cursor.next >= 0 && cursor.delivered_end >= 0), "a cursor")?;
                 QueueChange::Cursor(at, cursor)
+            } else if kind == MARKS_KEY {
+                MarkKey::decode(at, &mut key, value)?
             } else {
                 let (slot, page) = (u32::from_be_bytes(key.take()?), value.map(|bytes| Page(bytes.to_vec())));
                 check(slot < MAX_SLOTS, "the slot of a page")?;
@@ -162,6 +197,7 @@ impl Page {
             let is_same = |other: &Run| {
                 (&run.state, run.deliveries, run.lock, run.was_lost, run.key)
                     == (&other.state, other.deliveries, other.lock, other.was_lost, other.key)
+                    && run.earlier_locks == other.earlier_locks
             };
             while let Some((more, _)) =
                 runs.next_if(|(more, other)| more.start == offsets.end && is_same(other))
@@ -174,7 +210,8 @@ impl Page {
         Some(Page(bytes))
     }
 
-    /// The page's number and its runs. Each lock begins again `now`.
+    /// The page's number and its runs. Each lock begins again `now`, and each job has the time that it had left
+    /// when the page was written.
     pub(super) fn runs(&self, now: Time) -> Result<(i64, Vec<(i64, Run)>), RecordError> {
         let mut bytes = Reader::new(&self.0);
         check(bytes.take()? == [PAGE_FORMAT], "the format of a page")?;
@@ -207,16 +244,31 @@ fn put_run(to: &mut Vec<u8>, run: &Run, now: Time) {
             }
         }
     };
-    let flags = [(run.key.is_some(), HAS_KEY), (run.lock != 0, HAS_LOCK), (run.was_lost, WAS_LOST)];
+    let earlier_locks = run.earlier_locks.ids();
+    let flags = [
+        (run.key.is_some(), HAS_KEY),
+        (run.lock != 0, HAS_LOCK),
+        (run.was_lost, WAS_LOST),
+        (!earlier_locks.is_empty(), HAS_EARLIER_LOCKS),
+        (matches!(run.state, State::Locked { timeout_at: Some(_), .. }), HAS_TIMEOUT),
+    ];
     to.push(flags.into_iter().filter(|(is_set, _)| *is_set).fold(state, |all, (_, flag)| all | flag));
     put_varint(to, run.deliveries.into());
     to.extend(run.key.into_iter().flat_map(u32::to_be_bytes));
     to.extend(Some(run.lock).filter(|lock| *lock != 0).into_iter().flat_map(u64::to_be_bytes));
+    if !earlier_locks.is_empty() {
+        to.push(earlier_locks.len() as u8);
+        to.extend(earlier_locks.iter().flat_map(|id| id.to_be_bytes()));
+    }
     match &run.state {
         State::Ready(_) => {}
-        State::Locked { holder, duration, .. } => {
+        State::Locked { holder, duration, timeout_at, .. } => {
             to.extend([holder.worker, holder.session].into_iter().flat_map(u64::to_be_bytes));
             put_varint(to, duration.as_millis() as u32);
+            if let Some(at) = timeout_at {
+                let left_ms = at.saturating_sub(now.steady).as_millis() as u32;
+                to.extend(left_ms.to_be_bytes());
+            }
         }
         State::Paused { until, pause } => {
             let due = now.wall.saturating_add_millis(until.saturating_sub(now.steady).as_millis() as i64);
@@ -239,6 +291,13 @@ fn read_run(
     let key = (flags & HAS_KEY != 0).then(|| bytes.take().map(u32::from_be_bytes)).transpose()?;
     let lock =
         (flags & HAS_LOCK != 0).then(|| bytes.take().map(u64::from_be_bytes)).transpose()?.unwrap_or(0);
+    let mut earlier_locks = EarlierLocks::default();
+    if flags & HAS_EARLIER_LOCKS != 0 {
+        let [count] = bytes.take()?;
+        for _ in 0..count {
+            earlier_locks.add(u64::from_be_bytes(bytes.take()?));
+        }
+    }
     let state = match flags & STATE_BITS {
         READY => State::Ready(DeliveryMode::Any),
         LOCKED => {
@@ -247,7 +306,10 @@ fn read_run(
                 session: u64::from_be_bytes(bytes.take()?),
             };
             let duration = Duration::from_millis(bytes.varint()? as u64).min(*LOCK_DURATIONS.end());
-            State::Locked { holder, until: now.steady + duration, duration, mode: DeliveryMode::Any }
+            let left_ms =
+                (flags & HAS_TIMEOUT != 0).then(|| bytes.take().map(u32::from_be_bytes)).transpose()?;
+            let timeout_at = left_ms.map(|ms| now.steady + Duration::from_millis(ms.into()));
+            State::locked(holder, DeliveryMode::Any, duration, timeout_at, now.steady)
         }
         PAUSED => {
             let left =
@@ -263,5 +325,17 @@ fn read_run(
         }
         _ => return Err(RecordError::Malformed("the state of a run")),
     };
-    Ok(Run { end, state, deliveries, lock, was_lost: flags & WAS_LOST != 0, key, timestamp, record_bytes })
+    let was_lost = flags & WAS_LOST != 0;
+    Ok(Run {
+        end,
+        state,
+        deliveries,
+        lock,
+        earlier_locks,
+        expired_lock: None,
+        was_lost,
+        key,
+        timestamp,
+        record_bytes,
+    })
 }

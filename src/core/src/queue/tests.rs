@@ -1,11 +1,16 @@
 //! Tests of the rules of queues. The numbers are those of Kafka's bugs that the tests rule out.
 
+mod held_retention;
+mod letters;
+mod outcomes;
 mod random;
+mod totals;
 
 use super::settings::*;
 use super::*;
 use crate::group::assignor::TopicIdPartition;
 use crate::group::{GroupId, TopicLookup};
+use crate::metadata::features::JOB_CONTROL_LEVEL;
 use crate::{ErrorCode, PartitionId, Timestamp, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -53,6 +58,7 @@ impl World {
         let (mut queue, now) =
             (Queue::new(false), Time { steady: Duration::ZERO, wall: Timestamp(1_000_000) });
         queue.start(0, now);
+        queue.set_feature_level(JOB_CONTROL_LEVEL);
         let (records, stored, copies) = Default::default();
         let mut world = World {
             queue,
@@ -105,6 +111,7 @@ impl World {
             epoch: None,
             log_start,
             is_at_end: next == end,
+            lost_records: 0,
         }
     }
 
@@ -153,6 +160,7 @@ impl World {
             self.queue.replay(QueueRecord::decode(key, value.as_deref()).unwrap().change);
         }
         self.queue.start(self.stored.len() as u64 * 1_000, self.now);
+        self.queue.set_feature_level(JOB_CONTROL_LEVEL);
         self.queue.follow_topics(&Topics(Some((AT.topic, 1))), 10, self.now);
         self.run();
     }
@@ -265,10 +273,10 @@ fn kafka_19476_an_acceptance_at_the_end_of_its_lock_settles_once() {
     world.append([None, None]);
     let (lock, _) = world.lock(1, 2);
     world.wait(31);
-    assert!(!world.settle(0..1, lock, Outcome::Renew(None)));
     assert!(world.settle(1..2, lock, Outcome::Accept), "nobody else has got it");
     let (next, records) = world.lock(2, 2);
     assert_eq!(records, [(0, 2)]);
+    assert!(!world.settle(0..1, lock, Outcome::Renew(None)));
     assert!(!world.settle(0..1, lock, Outcome::Accept));
     assert!(world.settle(0..1, next, Outcome::Accept) && !world.settle(0..1, next, Outcome::Accept));
     assert_eq!((world.summary().counts, world.queue.next_wake()), (Counts::default(), None));

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use thalweg_cluster_logs::BrokerContext;
 use thalweg_core::config::SchemaValidation;
+use thalweg_core::metadata::features::QUEUE_TOPICS_LEVEL;
 use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::queue::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES, MAX_RECORDS, MAX_TOPICS};
 use thalweg_core::{ErrorCode, TopicName};
@@ -21,6 +22,24 @@ pub fn topics(names: &[String], field: &str) -> Result<Vec<v1::TopicPartitions>,
         Err(error) => Err(ApiError::new(ErrorCode::InvalidTopicName, error.to_string()).with_field(field)),
     });
     checked.collect()
+}
+
+/// Checks the topics that ConfigureQueue adds to a queue.
+pub fn added_topics(context: &BrokerContext, names: &[String]) -> Result<(), ApiError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    if context.metadata.image().feature_level() < QUEUE_TOPICS_LEVEL {
+        let message = format!(
+            "adding topics needs feature level {QUEUE_TOPICS_LEVEL}; raise it with: thalweg cluster features upgrade"
+        );
+        return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
+    }
+    topics(names, "topics")?;
+    match missing_topics(context, names).first() {
+        Some(missing) => Err(unknown_topic(missing).with_field("topics")),
+        None => Ok(()),
+    }
 }
 
 /// The topics that do not exist.
@@ -102,13 +121,20 @@ fn settlement(one: &v1::Settlement) -> Result<(), ApiError> {
         return Err(ApiError::invalid("offset", "an offset is 0 or more, and last_offset is not below it"));
     }
     match v1::Outcome::try_from(one.outcome) {
-        Ok(v1::Outcome::Release) => duration(one.duration_ms, Duration::ZERO..=MAX_PAUSE, "duration_ms"),
+        Ok(v1::Outcome::Snooze) if one.duration_ms.is_none() => {
+            Err(ApiError::invalid("duration_ms", "a snooze needs a duration"))
+        }
+        Ok(v1::Outcome::Release | v1::Outcome::Snooze) => {
+            duration(one.duration_ms, Duration::ZERO..=MAX_PAUSE, "duration_ms")
+        }
         Ok(v1::Outcome::Renew) => lock_duration(one.duration_ms, "duration_ms"),
         Ok(_) if one.duration_ms.is_some() => {
-            Err(ApiError::invalid("duration_ms", "only a release and a renewal have a duration"))
+            Err(ApiError::invalid("duration_ms", "only a release, a snooze and a renewal have a duration"))
         }
         Ok(_) => Ok(()),
-        Err(_) => Err(ApiError::invalid("outcome", "1 accept, 2 release, 3 reject, 4 renew, 5 return")),
+        Err(_) => {
+            Err(ApiError::invalid("outcome", "1 accept, 2 release, 3 reject, 4 renew, 5 return, 6 snooze"))
+        }
     }
 }
 

@@ -34,7 +34,8 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Locked records for one worker.
 pub struct Delivered {
-    /// The coordinator's reply, without the locked records. Its `lock_ms` is the time that is left.
+    /// The coordinator's reply, without the locked records. Its `lock_ms` and `job_timeout_ms` are the times
+    /// that are left.
     pub reply: QueueReply,
     /// The whole duration of the locks, in milliseconds.
     pub lock_duration_ms: u32,
@@ -60,6 +61,7 @@ impl Delivered {
                     lock_ms: self.reply.lock_ms,
                     delivery_count,
                     is_last_delivery: delivery_count >= self.reply.max_deliveries,
+                    timeout_ms: self.reply.job_timeout_ms,
                 });
             }
         }
@@ -236,6 +238,7 @@ async fn read_locked(
         return Err(error);
     }
     reply.lock_ms = millis(lock_duration.saturating_sub(started.elapsed()));
+    reply.job_timeout_ms = reply.job_timeout_ms.map(|ms| ms.saturating_sub(millis(started.elapsed())));
     Ok(Delivered { reply, lock_duration_ms: millis(lock_duration), partitions, charge })
 }
 

@@ -100,6 +100,7 @@ pub async fn read(
     {
         if format == Format::Records
             && let Some(cached) = queues.cache.find(&result.partition, log_version, from)
+            && !is_known_as_deleted(queues, &result.partition, from)
         {
             result.take_from(&cached, max_bytes);
             continue;
@@ -121,6 +122,12 @@ pub async fn read(
         }
     }
     result
+}
+
+/// Whether this broker leads the partition, and its log starts after the offset.
+fn is_known_as_deleted(queues: &Queues, partition: &QueuedPartition, offset: Offset) -> bool {
+    let start = partition_ref(partition).ok().and_then(|partition| queues.logs.local_log_start(&partition));
+    start.is_some_and(|start| offset < start)
 }
 
 fn last_offset(records: &[v1::Record]) -> Option<Offset> {

@@ -1,4 +1,4 @@
-//! Queues for administrators: settings, descriptions, dead records, resets and deletions.
+//! Queues for administrators: settings, descriptions, resets and deletions.
 
 use super::{Context, Entry, records_of, topic_name};
 use crate::shard::timers::Timer;
@@ -6,15 +6,13 @@ use crate::shard::{CallId, ClientOfCall, ImageTopics, Now, Output, Rules, Shard,
 use thalweg_core::group::GroupId;
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::settings::KEYS;
+use thalweg_core::metadata::features::JOB_CONTROL_LEVEL;
+use thalweg_core::queue::settings::{JOB_TIMEOUT, KEYS, PAUSED, Settings};
 use thalweg_core::queue::{Queue, QueueValue};
-use thalweg_core::{ErrorCode, PartitionId, TopicName};
+use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicName};
 use thalweg_proto::internal::v1::QueueReply;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
-
-/// The ranges on a page of dead records: by default, and at most.
-const DEAD_PAGE: (u32, u32) = (1_000, 10_000);
 
 impl Shard {
     pub(super) fn configure_queue(
@@ -26,7 +24,9 @@ impl Shard {
         let new = Queue::new(client.rules == Rules::Kafka);
         let queue = self.queues.all.get(cx.id).map(|entry| &entry.queue);
         let value = queue.unwrap_or(&new).configured(&request.set, &request.unset, client.reader.as_ref())?;
+        check_level_of_settings(&value, cx.topics.image().feature_level())?;
         let description = v1::DescribeQueueResponse { settings: settings(&value), ..Default::default() };
+        let added = self.check_added_topics(&request.topics, &value, cx)?;
         if request.validate_only {
             queue.map_or_else(|| self.check_new_queue(cx.topics), |_| Ok(()))?;
         } else {
@@ -35,8 +35,34 @@ impl Shard {
                 entry.queue.configure(value, time);
                 entry.must_write = true;
             });
+            // After the settings, which decide where the queue starts.
+            self.open_queue(&added, client, cx)?;
         }
         Ok(QueueReply { description: Some(description), ..QueueReply::default() })
+    }
+
+    /// Checks that a queue with this value can read further topics, so that a refusal changes nothing.
+    fn check_added_topics(
+        &self,
+        names: &[String],
+        value: &QueueValue,
+        cx: &Context<'_>,
+    ) -> Result<Vec<TopicName>, Refusal> {
+        let names = names.iter().map(|name| topic_name(name)).collect::<Result<Vec<_>, _>>()?;
+        let mut trial = Queue::default();
+        trial.configure(value.clone(), Default::default());
+        trial.subscribe(names.iter(), cx.topics, self.queues.partition_room(), Default::default())?;
+        Ok(names)
+    }
+
+    /// Tells a leader which records retention must keep. The reply must wait until the state is durable.
+    pub(super) fn needed_offsets(&self, topic_id: &[u8], cx: &Context<'_>) -> Result<QueueReply, Refusal> {
+        let Ok(topic_id) = topic_id.try_into().map(TopicId) else {
+            return Err(Refusal::new(ErrorCode::InvalidRequest, "a topic's id has 16 bytes"));
+        };
+        let needed = self.known_queue(cx.id)?.queue.needed_offsets(topic_id);
+        let needed_offsets = needed.map(|(partition, offset)| (partition.get(), offset.get())).collect();
+        Ok(QueueReply { needed_offsets, ..QueueReply::default() })
     }
 
     /// The caller adds the coordinator, the log ends, and the records that are not scanned yet.
@@ -55,6 +81,9 @@ impl Shard {
                 dead: summary.counts.copied + summary.counts.uncopied,
                 uncopied: if has_topic { summary.counts.uncopied } else { 0 },
                 dead_total: summary.dead_total,
+                accepted_total: summary.totals.map(|totals| totals.accepted),
+                retried_total: summary.totals.map(|totals| totals.retried),
+                expired_total: summary.totals.map(|totals| totals.expired),
                 oldest_age_ms: summary
                     .oldest
                     .filter(|at| at.as_millis() >= 0)
@@ -89,6 +118,8 @@ impl Shard {
             workers: workers.describe(queue, cx.now.mono),
             partitions,
             coordinator_id: 0,
+            backlog: None,
+            is_paused: queue.settings().is_paused,
         };
         Ok(QueueReply { description: Some(description), ..QueueReply::default() })
     }
@@ -114,60 +145,6 @@ impl Shard {
                 kind: v1::GroupKind::Queue as i32,
                 ..Default::default()
             }
-        })
-    }
-
-    pub(super) fn list_dead(
-        &self,
-        request: &v1::ListDeadRecordsRequest,
-        client: &ClientOfCall,
-        cx: &Context<'_>,
-    ) -> Result<QueueReply, Refusal> {
-        let queue = &self.known_queue(cx.id)?.queue;
-        let after = request
-            .after
-            .as_ref()
-            .map_or(("", 0, -1), |after| (&after.topic, after.partition, after.last_offset));
-        let most = request.page_size.unwrap_or(DEAD_PAGE.0).clamp(1, DEAD_PAGE.1) as usize;
-        let partitions = readable(queue, &request.topic, client, cx.topics);
-        let later = partitions
-            .iter()
-            .filter(|(topic, at)| (topic.as_str(), at.partition.get()) >= (after.0, after.1));
-        let ranges = later.flat_map(|(topic, at)| {
-            let from = if (topic.as_str(), at.partition.get()) == (after.0, after.1) {
-                after.2.saturating_add(1)
-            } else {
-                0
-            };
-            queue.dead(*at, from).map(move |range| v1::DeadRecords {
-                topic: topic.to_string(),
-                partition: at.partition.get(),
-                ..range.into()
-            })
-        });
-        let mut ranges = Vec::from_iter(ranges.take(most + 1));
-        let has_more = ranges.len() > most;
-        ranges.truncate(most);
-        Ok(QueueReply {
-            dead: Some(v1::ListDeadRecordsResponse { ranges, has_more }),
-            ..QueueReply::default()
-        })
-    }
-
-    pub(super) fn retry_dead(
-        &mut self,
-        request: &v1::RetryDeadRecordsRequest,
-        client: &ClientOfCall,
-        cx: &mut Context<'_>,
-    ) -> Result<QueueReply, Refusal> {
-        let mut partitions = readable(&self.known_queue(cx.id)?.queue, &request.topic, client, cx.topics);
-        partitions.retain(|(_, at)| request.partition.is_none_or(|index| index == at.partition.get()));
-        let offsets = request.offset.map_or(0..i64::MAX, |offset| offset..offset.saturating_add(1));
-        self.in_queue(cx, |entry, time| {
-            entry.must_write = true;
-            let retried =
-                partitions.iter().map(|(_, at)| entry.queue.retry_dead(*at, offsets.clone(), time)).sum();
-            Ok(QueueReply { retried, ..QueueReply::default() })
         })
     }
 
@@ -264,6 +241,20 @@ impl Shard {
     }
 }
 
+/// Refuses the settings that an older coordinator would ignore after a failover.
+fn check_level_of_settings(value: &QueueValue, level: u16) -> Result<(), Refusal> {
+    let settings = Settings::of(&value.overrides, value.is_from_kafka);
+    for (name, is_used) in [(PAUSED, settings.is_paused), (JOB_TIMEOUT, settings.job_timeout.is_some())] {
+        if is_used && level < JOB_CONTROL_LEVEL {
+            let message = format!(
+                "{name} needs feature level {JOB_CONTROL_LEVEL}; raise it with: thalweg cluster features upgrade"
+            );
+            return Err(Refusal::field(ErrorCode::IncompatibleFeatureLevel, name, message));
+        }
+    }
+    Ok(())
+}
+
 /// Checks that a queue may forget its state.
 fn check_empty(entry: &Entry, now: Now) -> Result<(), Refusal> {
     let queue = &entry.queue;
@@ -283,21 +274,6 @@ fn check_empty(entry: &Entry, now: Now) -> Result<(), Refusal> {
             format!("the queue has workers ({count}); stop them first"),
         )),
     }
-}
-
-/// The partitions of one topic, or with an empty name of all topics, as far as the client may read them.
-fn readable(
-    queue: &Queue,
-    topic: &str,
-    client: &ClientOfCall,
-    topics: &dyn ImageTopics,
-) -> Vec<(TopicName, TopicIdPartition)> {
-    let mut partitions = queue.served();
-    partitions.retain(|(name, _)| {
-        (topic.is_empty() || name.as_str() == topic)
-            && client.reader.as_ref().is_none_or(|reader| topics.may_read(reader, name))
-    });
-    partitions
 }
 
 fn settings(value: &QueueValue) -> Vec<v1::QueueSetting> {

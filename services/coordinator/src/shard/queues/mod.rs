@@ -7,6 +7,7 @@
 
 mod admin;
 mod clock;
+mod dead;
 mod scan_turns;
 mod settle;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use super::topics::ImageTopics;
 use super::{GroupConfig, Shard, wire};
 use crate::usage::ScarceLimit;
 use clock::LockClock;
+use dead::RedriveTurn;
 use scan_turns::ScanTurns;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -70,6 +72,7 @@ struct Entry {
     queue: Queue,
     workers: Workers,
     scan_turns: ScanTurns,
+    redrive: Option<RedriveTurn>,
     /// The calls that wait for records, oldest first.
     waiters: BTreeMap<CallId, Waiter>,
     /// Replies about the queue wait until this write is durable.
@@ -223,6 +226,10 @@ impl Shard {
             Some(Step::Describe(_)) => self.describe_queue(cx),
             Some(Step::ListDead(request)) => self.list_dead(&request, &client, cx),
             Some(Step::RetryDead(request)) => self.retry_dead(&request, &client, cx),
+            Some(Step::DiscardDead(request)) => self.discard_dead(&request, &client, cx),
+            Some(Step::ClaimLetters(request)) => self.claim_letters(&request, cx),
+            Some(Step::FinishLetters(request)) => self.finish_letters(&request, cx),
+            Some(Step::NeededOffsets(topic_id)) => self.needed_offsets(&topic_id, cx),
             Some(Step::Reset(request)) => self.reset_queue(&request, &client, cx),
             None => Err(Refusal::new(
                 ErrorCode::Unsupported,
@@ -261,6 +268,7 @@ impl Shard {
             let room = self.queues.partition_room();
             self.with_queue(&mut Context { id: &id, topics, now, out }, |entry, time| {
                 entry.queue.follow_topics(topics, room, time);
+                note_held_topics(&id, &mut entry.queue, topics);
                 entry.waiters.values_mut().for_each(|waiter| waiter.follow_topics(topics));
             });
         }
@@ -291,7 +299,11 @@ impl Shard {
             entry.check_at = None;
             entry.workers.expire(now.mono);
             entry.queue.follow_topics(topics, room, time);
+            note_held_topics(id, &mut entry.queue, topics);
             entry.queue.check_logs();
+            entry.limit_letters(id, partitions);
+            // If scanned markers are deleted, the next owner must not take them for expired records.
+            entry.must_write |= entry.queue.has_unwritten_cursor();
             let since = |topic| (topic, entry.absent_since.get(&topic).copied().unwrap_or(now.mono));
             entry.absent_since = entry.queue.absent_topics().into_iter().map(since).collect();
             let expired = entry.absent_since.iter().filter(|(_, since)| now.mono >= **since + keep);
@@ -357,6 +369,9 @@ impl Shard {
         let (room, time) = (self.queues.partition_room(), self.queues.clock.time(cx.now));
         let entry = self.queues.all.get_mut(cx.id).ok_or_else(|| unknown_queue(cx.id))?;
         let has_new_topics = entry.queue.subscribe(names.iter(), cx.topics, room, time);
+        if matches!(has_new_topics, Ok(true)) {
+            note_held_topics(cx.id, &mut entry.queue, cx.topics);
+        }
         if is_new && has_new_topics.is_err() {
             self.queues.all.remove(cx.id);
         }
@@ -372,6 +387,7 @@ impl Shard {
         let (queues, id) = (&mut self.queues, cx.id);
         let time = queues.clock.time(cx.now);
         let entry = queues.all.get_mut(id)?;
+        entry.queue.set_feature_level(cx.topics.image().feature_level());
         let result = step(entry, time);
         let served = entry.serve_waiters(time);
         let planning = Planning {
@@ -440,6 +456,14 @@ impl Shard {
     }
 }
 
+/// Tells a queue which topics name it in `retention.queues`.
+fn note_held_topics(id: &GroupId, queue: &mut Queue, topics: &dyn ImageTopics) {
+    let image = topics.image();
+    queue.set_held_topics(|topic| {
+        image.topic_by_id(topic).is_some_and(|topic| topic.config.retention_queues.contains(id))
+    });
+}
+
 fn unknown_queue(id: &GroupId) -> Refusal {
     Refusal::field(ErrorCode::UnknownGroup, "group_id", format!("there is no queue {id}"))
 }
@@ -458,6 +482,9 @@ fn log_events(group: &GroupId, queue: &mut Queue) {
             }
             Event::Deleted(offsets) => {
                 tracing::warn!(%group, topic, partition, ?offsets, "records were deleted before the queue was done with them");
+            }
+            Event::KeysMoved => {
+                tracing::warn!(%group, topic, partition, "a queue with order by key has new partitions; new records can overtake unfinished ones with the same key");
             }
             Event::Truncated(offset) => {
                 tracing::warn!(%group, topic, partition, offset, "the log has lost records; the queue reads on from there");

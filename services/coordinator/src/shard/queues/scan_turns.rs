@@ -4,6 +4,9 @@
 //! still has it at the delivery. So only a few partitions have a turn, and each lists further records only
 //! when the previous ones are delivered.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use thalweg_core::group::assignor::TopicIdPartition;
@@ -42,9 +45,14 @@ impl ScanTurns {
     /// Keeps an order that needs a turn. Otherwise returns the order to send now.
     pub(super) fn admit(&mut self, order: Order, queue: &Queue, image: &MetadataImage) -> Option<Order> {
         let Order::Scan(scan) = order else { return Some(order) };
+        let is_uploaded = lists_uploaded_records(&scan, image);
+        self.admit_scan(scan, is_uploaded, queue)
+    }
+
+    fn admit_scan(&mut self, scan: ScanOrder, is_uploaded: bool, queue: &Queue) -> Option<Order> {
         // An earlier scan is for an outdated version of the partition.
         self.held.remove(&scan.at);
-        if !lists_uploaded_records(&scan, image) {
+        if !is_uploaded {
             return Some(Order::Scan(scan));
         }
         match queue.summary(scan.at) {

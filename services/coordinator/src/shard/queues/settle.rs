@@ -49,7 +49,7 @@ impl Shard {
                         "the request covers too many records; send this settlement again",
                     ));
                 }
-                let outcome = outcome(one, request.undelivered());
+                let outcome = outcome(one, request.undelivered())?;
                 if matches!(outcome, Outcome::Renew(_)) && !entry.queue.settings().may_renew {
                     return Err(wire::invalid(
                         "outcome",
@@ -70,9 +70,9 @@ impl Shard {
                     tracing::warn!(%group, one.topic, one.partition, ?offsets, "records were deleted before the queue was done with them");
                 }
                 let is_done = match outcome {
-                    Outcome::Accept if is_repeated => dead + other == 0,
+                    Outcome::Accept | Outcome::Deleted if is_repeated => dead + other == 0,
                     Outcome::Reject(_) if is_repeated => other == 0,
-                    Outcome::Release(..) | Outcome::Return if is_repeated => true,
+                    Outcome::Release(..) | Outcome::Return | Outcome::Snooze(_) if is_repeated => true,
                     _ => matched > 0 && dead + other == 0,
                 };
                 if is_done {
@@ -92,7 +92,7 @@ impl Shard {
             });
             Ok(QueueReply {
                 failures: failures.collect(),
-                lock_ms: millis(entry.queue.settings().lock),
+                lock_ms: millis(entry.queue.settings().first_lock(None)),
                 ..QueueReply::default()
             })
         })
@@ -133,11 +133,14 @@ impl Shard {
     }
 }
 
-fn outcome(settlement: &v1::Settlement, undelivered: Undelivered) -> Outcome<'_> {
+fn outcome(settlement: &v1::Settlement, undelivered: Undelivered) -> Result<Outcome<'_>, Refusal> {
     let duration = settlement.duration_ms.map(|ms| Duration::from_millis(ms.into()));
-    match (undelivered, settlement.outcome()) {
+    let wanted = v1::Outcome::try_from(settlement.outcome)
+        .map_err(|_| Refusal::field(ErrorCode::Unsupported, "outcome", "the coordinator does not know it"))?;
+    Ok(match (undelivered, wanted) {
         (Undelivered::NoRoom | Undelivered::Unreadable, _) | (_, v1::Outcome::Return) => Outcome::Return,
-        (Undelivered::Deleted, _) | (_, v1::Outcome::Unspecified | v1::Outcome::Accept) => Outcome::Accept,
+        (Undelivered::Deleted, _) => Outcome::Deleted,
+        (_, v1::Outcome::Unspecified | v1::Outcome::Accept) => Outcome::Accept,
         (_, v1::Outcome::Release) => {
             Outcome::Release(duration.map(|pause| pause.min(MAX_PAUSE)), &settlement.reason)
         }
@@ -145,7 +148,8 @@ fn outcome(settlement: &v1::Settlement, undelivered: Undelivered) -> Outcome<'_>
         (_, v1::Outcome::Renew) => {
             Outcome::Renew(duration.map(|time| time.clamp(*LOCK_DURATIONS.start(), *LOCK_DURATIONS.end())))
         }
-    }
+        (_, v1::Outcome::Snooze) => Outcome::Snooze(duration.unwrap_or_default().min(MAX_PAUSE)),
+    })
 }
 
 fn lock_lost(settlement: &v1::Settlement) -> Refusal {

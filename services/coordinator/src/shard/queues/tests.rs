@@ -1,5 +1,8 @@
 //! The rules that a shard adds to a queue: durability, failover, waiting calls, retries and limits.
 
+mod job_control;
+mod sharing;
+
 use crate::shard::tests::{Rig, commit};
 use crate::shard::{
     CallId, ClusterTopics, GroupConfig, ImageTopics, Now, Output, QueueResult, Shard, ShardCall,
@@ -143,7 +146,11 @@ impl Fixture {
 
     /// Appends one record to the partition.
     fn produce(&mut self) {
-        self.end += 1;
+        self.produce_batch(1);
+    }
+
+    fn produce_batch(&mut self, records: i64) {
+        self.end += records;
         let scan = self.scan.take().expect("a scan waits for records");
         self.run_scan(scan);
     }
@@ -206,11 +213,15 @@ fn lock_id(worker: u64) -> u64 {
 
 /// Asks for one record.
 fn lock(worker: u64) -> ShardCall {
+    lock_in(TOPIC, worker, 1)
+}
+
+fn lock_in(topic: &str, worker: u64, max_records: u32) -> ShardCall {
     call(Step::Lock(LockRecords {
         holder: Some(holder(worker)),
-        topics: vec![v1::TopicPartitions { topic: TOPIC.to_owned(), ..Default::default() }],
+        topics: vec![v1::TopicPartitions { topic: topic.to_owned(), ..Default::default() }],
         lock_id: lock_id(worker),
-        max_records: 1,
+        max_records,
         max_bytes: 1 << 20,
         max_wait_ms: WAIT_MS,
         lock_ms: Some(LOCK_MS),

@@ -1,4 +1,4 @@
-//! The calls that wait for records. The oldest gets the next ones.
+//! The calls that wait for records. The oldest gets the next ones, but only its share of a small batch.
 
 use super::settle::{abandon, holder};
 use super::{Context, Entry, topic_name};
@@ -19,16 +19,22 @@ use thalweg_proto::internal::v1::{self as internal, QueueReply};
 const PATIENCE: Duration = Duration::from_secs(2);
 /// How often such a call looks whether the scan is over.
 const RECHECK: Duration = Duration::from_millis(2);
+/// Workers share up to this many records evenly. With more, each gets as many as it asks for.
+const SMALL_BATCH: i64 = 256;
 
 /// A call that waits for records.
 #[derive(Debug)]
 pub(super) struct Waiter {
     request: LockRequest,
+    /// The topics, sorted.
     names: Vec<TopicName>,
     /// For each name, the wanted partitions in order. Empty: all.
     partitions: Vec<Vec<i32>>,
     /// The index in `names` of each topic that exists.
     by_id: BTreeMap<TopicId, usize>,
+    /// Whether the call may leave records to other workers. Kafka's members do not: each would download the
+    /// whole stored batch for its few records.
+    shares: bool,
     since: Duration,
     until: Duration,
 }
@@ -41,6 +47,10 @@ impl Waiter {
             .enumerate()
             .filter_map(|(index, name)| Some((topics.topic(name)?.0, index)))
             .collect();
+    }
+
+    fn reads(&self, topic: &TopicName) -> bool {
+        self.names.binary_search(topic).is_ok()
     }
 
     fn wants(&self, at: TopicIdPartition) -> bool {
@@ -63,7 +73,8 @@ impl Waiter {
         QueueReply {
             locked: locked.collect(),
             lock_id: self.request.lock_id,
-            lock_ms: millis(self.request.duration.unwrap_or(queue.settings().lock)),
+            lock_ms: millis(queue.settings().first_lock(self.request.duration)),
+            job_timeout_ms: queue.settings().job_timeout.map(millis),
             max_deliveries: queue.settings().max_deliveries.into(),
             ..QueueReply::default()
         }
@@ -93,8 +104,10 @@ impl Entry {
     ) -> Vec<Order> {
         let admit = |order| self.scan_turns.admit(order, &self.queue, topics.image());
         let mut orders = Vec::from_iter(new_orders.into_iter().filter_map(admit));
-        let has_idle_worker =
-            |at| self.waiters.values().any(|waiter| waiter.request.max_records > 0 && waiter.wants(at));
+        let has_idle_worker = |at| {
+            !self.queue.settings().is_paused
+                && self.waiters.values().any(|waiter| waiter.request.max_records > 0 && waiter.wants(at))
+        };
         orders.extend(self.scan_turns.release(&self.queue, deliveries, has_idle_worker));
         orders
     }
@@ -112,13 +125,38 @@ impl Entry {
                 without_records = wanted;
                 continue;
             }
-            let grants = self.queue.lock(waiter.request, |at| waiter.wants(at), time);
+            let request =
+                LockRequest { max_records: self.share_of(*call, waiter, served.len()), ..waiter.request };
+            let grants = self.queue.lock(request, |at| waiter.wants(at), time);
             if !grants.is_empty() {
                 served.push((*call, waiter.until, waiter.reply(&self.queue, grants)));
             }
         }
         served.iter().for_each(|(call, ..)| drop(self.waiters.remove(call)));
         served
+    }
+
+    /// The most records that a call gets after `served` other calls in the same step. It is at least 1, so no
+    /// record waits for a particular worker.
+    ///
+    /// Members count even without a waiting call: a batch arrives in parts, and a worker that has just got a
+    /// part needs a moment to ask again.
+    fn share_of(&self, call: CallId, waiter: &Waiter, served: usize) -> i64 {
+        let wanted = waiter.request.max_records;
+        if !waiter.shares || wanted == 1 {
+            return wanted;
+        }
+        let Some(available @ 2..) = self.queue.count_available(|at| waiter.wants(at), SMALL_BATCH) else {
+            return wanted;
+        };
+        let most = SMALL_BATCH as usize;
+        let competes = |topics: &[TopicName]| topics.iter().any(|topic| waiter.reads(topic));
+        let calls = self.waiters.range(call..).take(most);
+        let callers =
+            calls.filter(|(_, other)| other.request.max_records > 0 && competes(&other.names)).count();
+        let members = self.workers.topics().take(most).filter(|topics| competes(topics)).count();
+        let sharers = callers.max(members.saturating_sub(served)).max(1);
+        wanted.min((available as usize).div_ceil(sharers) as i64)
     }
 }
 
@@ -127,11 +165,12 @@ impl Shard {
     pub(super) fn wait_for_records(
         &mut self,
         call: CallId,
-        request: internal::LockRecords,
+        mut request: internal::LockRecords,
         earlier_attempts: u32,
         client: &ClientOfCall,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
+        request.topics.sort_by(|one, other| one.topic.cmp(&other.topic));
         let names =
             request.topics.iter().map(|topic| topic_name(&topic.topic)).collect::<Result<Vec<_>, _>>()?;
         // Kafka's clients name their topics in heartbeats.
@@ -157,8 +196,16 @@ impl Shard {
         let mut partitions = Vec::from_iter(request.topics.into_iter().map(|topic| topic.partitions));
         partitions.iter_mut().for_each(|partitions| partitions.sort_unstable());
         let (since, wait) = (cx.now.mono, Duration::from_millis(request.max_wait_ms.into()).min(MAX_WAIT));
-        let mut waiter =
-            Waiter { request: lock, names, partitions, by_id: BTreeMap::new(), since, until: since + wait };
+        let shares = client.rules == Rules::Own;
+        let mut waiter = Waiter {
+            request: lock,
+            names,
+            partitions,
+            by_id: BTreeMap::new(),
+            shares,
+            since,
+            until: since + wait,
+        };
         waiter.follow_topics(cx.topics);
         self.queues.waiting.insert(call, cx.id.clone());
         self.timers.set(Timer::Waiter(call), None, Some(waiter.until));

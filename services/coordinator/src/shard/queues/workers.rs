@@ -61,6 +61,11 @@ impl Workers {
         self.all.values().filter(|worker| worker.expires_at > now).count()
     }
 
+    /// The topics of each worker.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &[TopicName]> {
+        self.all.values().map(|worker| worker.topics.as_slice())
+    }
+
     /// Whether there is such a worker. Errors: it belongs to another user.
     pub(super) fn has(&self, id: &str, client: &ClientOfCall) -> Result<bool, Refusal> {
         match self.all.get(id).zip(client.reader.as_ref()) {
