@@ -1,4 +1,4 @@
-"""Scenarios of delayed records and conditional writes."""
+"""Scenarios of delayed records, conditional writes and message ids."""
 
 import time
 from collections.abc import Callable
@@ -86,6 +86,57 @@ def delays(trial: Trial) -> None:
     expect(trial.stored(), ["plain", *values, "last"], "stored records")
     expect(sorted(worker.stop().values()), sorted(["plain", *values, "last"]), "handled records")
     driver.finish()
+
+
+def rescheduling(trial: Trial) -> None:
+    """A cancellation and a rescheduling reach the records that the client has just sent, also during their linger."""
+    trial.create_topic("--partitions 3")
+    driver, due = trial.start("commands", linger_ms=60_000), now_ms() + 2 * DAY_MS
+
+    def reminder(name: str) -> list[Json]:
+        return [message(name, delay_ms=DAY_MS, delay_id=name)]
+
+    for _ in range(3):
+        expect(ask(driver, "cancel", writes=reminder("paid"), ids=["paid"])["cancelled"], 1, "cancelled")
+    moved = ask(driver, "reschedule", writes=reminder("cart"), id="cart", to={"deliver_at_ms": due})
+    expect((moved["rescheduled"], moved["too_late"]), (1, 0), "rescheduled and too late")
+    expect([(one["id"], one["due_ms"]) for one in ask(driver, "list")["records"]], [("cart", due)], "the list")
+    for name, count in (("paid", 0), ("cart", 1)):
+        expect(ask(driver, "reschedule", id=name, to={"delay_ms": 0})["rescheduled"], count, f"rescheduled of {name}")
+    wait_for("no record waits", lambda: ask(driver, "count")["records"] == 0)
+    expect(trial.stored(), ["cart"], "stored records")
+    driver.finish()
+
+
+def message_ids(trial: Trial) -> None:
+    """A repeat gets the first position and is not stored: in its batch, from another process, and in a transaction."""
+    trial.create_topic("--partitions 3")
+    first, second = trial.start("commands"), trial.start("commands")
+    places: dict[str, tuple[int, int]] = {}
+
+    def send(driver: Driver, ids: str, **fields: Any) -> None:
+        for name, result in zip(ids, write(driver, *(message(one, message_id=one) for one in ids), **fields)):
+            expect(result.get("repeat", False), name in places, f"{result} is a repeat of {name}")
+            place = result["partition"], result["offset"]
+            expect(place, places.setdefault(name, place), f"the position of {name}")
+
+    send(first, "abacdef")
+    send(second, "fgeahdicb")
+    send(second, "aj", transaction="commit")
+    expect(outcomes(write(first, message("long id", message_id="x" * 250))), ["refused"], "results")
+    wait_for("the commit is visible", lambda: "j" in trial.stored())
+    expected = [f"{name}:{partition}:{offset}" for name, (partition, offset) in sorted(places.items())]
+    expect(sorted(trial.stored("%s:%p:%o")), expected, "stored records")
+    as_headers = [message(name, headers=[["thalweg-message-id", encode(name)]]) for name in places]
+    results = trial.produce(as_headers).events("written")
+    expect({(one["partition"], one["offset"]) for one in results}, set(places.values()), "ids that are headers")
+    later = [write(driver, message("later", delay_ms=DAY_MS, message_id="later"))[0] for driver in (first, second)]
+    expect(([one["delay_id"] for one in later], ask(first, "count")["records"]), (["later"] * 2, 1), "a delayed repeat")
+    if trial.library != "rust":
+        expect([one.get("repeat", False) for one in later], [False, True], "which delayed record is a repeat")
+    # All clients must choose the same partition for an id.
+    keyed = write(first, *(message("keyed", name) for name in places))
+    expect([one["partition"] for one in keyed], [place[0] for place in places.values()], "the partitions of the ids")
 
 
 def delay_transactions(trial: Trial) -> None:

@@ -1,4 +1,4 @@
-"""Scenarios of queues. The first word of a value tells the handler to `sleep`, `hold`, `fail`, `reject` or `retry`."""
+"""Scenarios of queues. The first word of a value tells the handler what to do, such as `hold`, `fail` or `reject`."""
 
 import base64
 import signal
@@ -22,9 +22,9 @@ class Gate:
     def __init__(self, trial: Trial) -> None:
         self._path = Path(trial.stack.enter_context(tempfile.TemporaryDirectory())) / "open"
 
-    def job(self, number: int = 0) -> str:
-        """Returns a value whose handler runs until the gate is open."""
-        return f"hold {self._path} {number}"
+    def job(self, number: int = 0, word: str = "hold") -> str:
+        """Returns a value whose handler waits, blocks or snoozes until the gate is open."""
+        return f"{word} {self._path} {number}"
 
     def open(self) -> None:
         """Lets the handlers finish."""

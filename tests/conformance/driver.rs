@@ -1,6 +1,8 @@
 //! The driver of the conformance suite for the Rust SDK. `docs/guides/clients.md` describes the jobs and the
 //! events. The SDK's consumer has no handlers, so this program retries its failed records itself.
 
+mod administration;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
@@ -152,6 +154,14 @@ async fn handle_job(job: Job) -> Result<(), JobError> {
         ["reject", ..] => return Err(JobError::reject("on purpose")),
         ["retry", ms, ..] if job.delivery_count == 1 => return Err(JobError::retry_after(millis(ms))),
         ["sleep", ms, ..] => tokio::time::sleep(millis(ms)).await,
+        ["snooze", path, ..] if !Path::new(path).exists() => return Err(JobError::snooze(millis("50"))),
+        ["exit", ..] => panic!("on purpose"),
+        ["hang", ..] => std::future::pending().await,
+        ["block", path, ..] => tokio::task::block_in_place(|| {
+            while !Path::new(path).exists() {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }),
         ["hold", path, ..] => {
             while !Path::new(path).exists() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -192,6 +202,11 @@ fn borrowed<'a>(pairs: &'a [(&str, Option<Vec<u8>>)]) -> Vec<Header<'a>> {
     pairs.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect()
 }
 
+fn delay_of(write: &Value) -> Option<Delay<'_>> {
+    let at = write["deliver_at_ms"].as_i64().map(|time| Delay::at(Timestamp(time)));
+    write["delay_ms"].as_u64().map(|millis| Delay::after(Duration::from_millis(millis))).or(at)
+}
+
 /// Sends one write, and returns its result to come.
 async fn send(
     producer: &Producer,
@@ -203,7 +218,8 @@ async fn send(
     let messages = write["records"].as_array().map_or(std::slice::from_ref(write), Vec::as_slice);
     let fields = Vec::from_iter(messages.iter().map(|one| (decode(&one["key"]), decode(&one["value"]))));
     let pairs = header_pairs(write);
-    let headers = borrowed(&pairs);
+    let mut headers = borrowed(&pairs);
+    headers.extend(write["message_id"].as_str().map(thalweg_client::message_id));
     let records = fields.iter().map(|(key, value)| ProducerRecord {
         headers: &headers,
         key: key.as_deref(),
@@ -211,10 +227,9 @@ async fn send(
         ..ProducerRecord::new(topic)
     });
     let records = Vec::from_iter(records);
-    let at = write["deliver_at_ms"].as_i64().map(|time| Delay::at(Timestamp(time)));
-    let delay = write["delay_ms"].as_u64().map(|millis| Delay::after(Duration::from_millis(millis))).or(at);
+    let delay = delay_of(write);
     let (id, expected) = (write["delay_id"].as_str(), write["expected_offset"].as_i64().map(Offset));
-    let delivery = match (delay, expected, transaction) {
+    let mut delivery = match (delay, expected, transaction) {
         _ if (delay.is_some() && expected.is_some()) || (delay.is_none() && id.is_some()) => {
             return Err(Failure(json!({"retriable": false, "message": "the SDK's types do not allow this"})));
         }
@@ -235,13 +250,15 @@ async fn send(
         (None, None, Some(transaction)) => transaction.send(records[0]).await?,
         (None, None, None) => producer.send(records[0]).await?,
     };
-    Ok(Box::pin(async {
-        let at = delivery.await.map_err(|error| {
+    Ok(Box::pin(async move {
+        let at = (&mut delivery).await.map_err(|error| {
             let (end, Failure(mut failure)) = (error.end_offset(), error.into());
             failure["end_offset"] = json!(end.map(Offset::get));
             Failure(failure)
         })?;
-        Ok(json!({"partition": at.partition.get(), "offset": at.offset.get()}))
+        Ok(
+            json!({"partition": at.partition.get(), "offset": at.offset.get(), "repeat": delivery.is_repeat()}),
+        )
     }))
 }
 
@@ -307,61 +324,45 @@ impl Driver {
             .map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Runs the commands on standard input: delayed and conditional writes, and the calls for delayed records.
+    /// Runs the commands on standard input.
     async fn commands(&self) -> Result<(), Failure> {
-        let (topic, admin) = (self.text("topic"), self.client.admin());
-        let (producer, mut transactional) = (self.client.producer(ProducerConfig::default()).await?, None);
+        let topic = self.text("topic");
+        let mut config = ProducerConfig::default();
+        config.linger = self.time("linger_ms").unwrap_or(config.linger);
+        let producer = self.client.producer(config).await?;
+        let mut transactional = None;
         while let Some(line) = tokio::task::block_in_place(|| std::io::stdin().lines().next()) {
             let command: Value = serde_json::from_str(&line.expect("a line")).expect("a command in JSON");
-            let answer = match (
-                command["command"].as_str().expect("a command"),
-                command["transaction"].as_str(),
-            ) {
-                ("write", None) => write_all(&producer, None, topic, &command).await,
-                ("write", Some(end)) => {
-                    if transactional.is_none() {
-                        transactional = Some(self.client.transactional_producer(self.text("group")).await?);
-                    }
-                    let mut transaction = transactional.as_mut().expect("it was just made").begin().await?;
-                    let answer = write_all(&producer, Some(&transaction), topic, &command).await;
-                    let has_failed = answer["results"]
-                        .as_array()
-                        .into_iter()
-                        .flatten()
-                        .any(|one| one["message"].is_string());
-                    if end == "commit" && !has_failed {
-                        transaction.commit().await?
-                    } else {
-                        transaction.abort().await?
-                    }
-                    answer
-                }
-                ("cancel", _) => {
-                    let ids = command["ids"].as_array().expect("ids").iter().filter_map(Value::as_str);
-                    let counts = admin.cancel_delayed(topic, ids).await?;
-                    json!({"cancelled": counts.cancelled, "too_late": counts.too_late})
-                }
-                ("count", _) => {
-                    json!({"records": admin.describe_delays(Some(topic)).await?.first().map_or(0, |counts| counts.records)})
-                }
-                _ => {
-                    let (mut request, mut all) = (
-                        proto::ListDelayedRecordsRequest { topic: topic.to_owned(), ..Default::default() },
-                        Vec::new(),
-                    );
-                    loop {
-                        let page = admin.list_delayed_records(&request).await?;
-                        all.extend(page.records.into_iter().map(|one| {
-                            let value = one.record.and_then(|record| record.value).map(|value| BASE64_STANDARD.encode(value));
-                            json!({"id": one.id, "partition": one.partition, "due_ms": one.due_ms, "value": value})
-                        }));
-                        request.page_token = page.next_page_token;
-                        if request.page_token.is_empty() {
-                            break json!({"records": all});
+            let answer =
+                match (command["command"].as_str().expect("a command"), command["transaction"].as_str()) {
+                    ("write", None) => write_all(&producer, None, topic, &command).await,
+                    ("write", Some(end)) => {
+                        if transactional.is_none() {
+                            transactional =
+                                Some(self.client.transactional_producer(self.text("group")).await?);
                         }
+                        let mut transaction =
+                            transactional.as_mut().expect("it was just made").begin().await?;
+                        let answer = write_all(&producer, Some(&transaction), topic, &command).await;
+                        let has_failed = answer["results"]
+                            .as_array()
+                            .into_iter()
+                            .flatten()
+                            .any(|one| one["message"].is_string());
+                        if end == "commit" && !has_failed {
+                            transaction.commit().await?
+                        } else {
+                            transaction.abort().await?
+                        }
+                        answer
                     }
-                }
-            };
+                    (name, _) => {
+                        for write in command["writes"].as_array().into_iter().flatten() {
+                            drop(send(&producer, None, topic, write).await?);
+                        }
+                        self.administer(name, &command).await?
+                    }
+                };
             emit("answer", answer);
         }
         Ok(())
