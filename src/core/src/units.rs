@@ -1,13 +1,15 @@
-//! Parses durations and sizes, for flags and topic settings. Each function can be the `value_parser` of a
+//! Parses durations and sizes, for flags and topic settings. Each parser can be the `value_parser` of a
 //! command-line flag.
 
-use std::time::Duration;
+mod duration;
+
+pub use duration::{bare_number_warning, parse_duration, whole_millis};
 
 /// Why a value with a unit is not valid, and how to write it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
     /// The text is not a duration.
-    #[error("`{text}` is not a duration: {reason}; write a whole number with a unit: 500ms, 5s, 2m, 1h, 7d")]
+    #[error("`{text}` is not a duration: {reason}; write it like 500ms, 5s, 10min, 1h30m, 1.5h, 7d or PT10M")]
     Duration {
         /// The text.
         text: String,
@@ -24,28 +26,6 @@ pub enum UnitError {
         /// The reason.
         reason: &'static str,
     },
-}
-
-/// Parses a duration: a whole number with the unit `ns`, `us`, `ms`, `s`, `m`, `h` or `d`. Only `0` may lack
-/// the unit.
-pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
-    let fail = |reason| UnitError::Duration { text: text.to_owned(), reason };
-    let (number, unit) = split_number(text.trim()).map_err(fail)?;
-    let seconds = |each: u64| {
-        number.checked_mul(each).map(Duration::from_secs).ok_or_else(|| fail("the number is too large"))
-    };
-    match unit {
-        "ns" => Ok(Duration::from_nanos(number)),
-        "us" => Ok(Duration::from_micros(number)),
-        "ms" => Ok(Duration::from_millis(number)),
-        "s" => seconds(1),
-        "m" => seconds(60),
-        "h" => seconds(60 * 60),
-        "d" => seconds(24 * 60 * 60),
-        "" if number == 0 => Ok(Duration::ZERO),
-        "" => Err(fail("the unit is missing")),
-        _ => Err(fail("the unit is unknown")),
-    }
 }
 
 /// Parses a size in bytes: a whole number without a unit, with `B`, `KiB`/`K`, `MiB`/`M`, `GiB`/`G` or
@@ -68,7 +48,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, UnitError> {
     number.checked_mul(each).ok_or_else(|| fail("the number is too large"))
 }
 
-/// Splits `12 ms` into 12 and `ms`.
+/// Splits `12 MB` into 12 and `MB`.
 fn split_number(text: &str) -> Result<(u64, &str), &'static str> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
@@ -85,39 +65,6 @@ fn split_number(text: &str) -> Result<(u64, &str), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations() {
-        for (text, wanted) in [
-            ("0", Duration::ZERO),
-            ("0s", Duration::ZERO),
-            ("7ns", Duration::from_nanos(7)),
-            ("250us", Duration::from_micros(250)),
-            ("500ms", Duration::from_millis(500)),
-            ("5s", Duration::from_secs(5)),
-            (" 2 m ", Duration::from_secs(120)),
-            ("1h", Duration::from_secs(3_600)),
-            ("7d", Duration::from_secs(604_800)),
-        ] {
-            assert_eq!(parse_duration(text), Ok(wanted), "{text}");
-        }
-        for (text, reason) in [
-            ("", "does not begin"),
-            ("ms", "does not begin"),
-            ("-1s", "does not begin"),
-            ("+1s", "does not begin"),
-            ("5", "unit is missing"),
-            ("5 parsecs", "unit is unknown"),
-            ("5S", "unit is unknown"),
-            ("1.5s", "fractions"),
-            ("99999999999999999999s", "too large"),
-            ("18446744073709551615d", "too large"),
-            ("5é", "unit is unknown"),
-        ] {
-            let error = parse_duration(text).unwrap_err().to_string();
-            assert!(error.contains(reason) && error.contains("500ms"), "{text}: {error}");
-        }
-    }
 
     #[test]
     fn sizes() {

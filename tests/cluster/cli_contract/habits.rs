@@ -25,7 +25,7 @@ fn topic_settings_have_units_and_commands_take_several_topics() {
     assert!(created.contains("segment.bytes=1000000000"), "{created}");
     let altered = dev.cli(&["topic", "alter", "b", "--config", "retention.ms=90m"]).run().ok().text();
     assert!(altered.contains("retention.ms=5400000 (90m)"), "{altered}");
-    dev.cli(&["topic", "create", "c", "--config", "retention.ms=7 weeks"])
+    dev.cli(&["topic", "create", "c", "--config", "retention.ms=7 months"])
         .run()
         .refused(&["retention.ms", "7d"]);
     assert_eq!(

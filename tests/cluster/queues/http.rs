@@ -7,12 +7,15 @@ use serde_json::{Value, json};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_receives_and_settles() {
     let web = Web::free();
-    let _dev = Dev::start_with_variables(vec![("THALWEG_HTTP_LISTEN", web.0.clone())]);
+    let dev = Dev::start_with_variables(vec![("THALWEG_HTTP_LISTEN", web.0.clone())]);
     web.call("PUT /topics/t?partitions=1", &[], "").await;
+    let bare = web.call("PATCH /queues/q", &[], r#"{"share.retry.backoff.ms": 60}"#).await.json();
+    assert!(bare["warning"].as_str().unwrap().contains("write 60s or 60ms"));
     let settings = web.call("PATCH /queues/q", &[], r#"{"share.retry.backoff.ms": "1h"}"#).await.json();
     assert_eq!(settings["settings"]["share.retry.backoff.ms"], "3600000");
     assert_eq!(web.call("POST /queues/q/receive?topic=t&wait=100ms", &[], "").await.status, 204);
-    web.call("POST /topics/t/records?input=lines", &[], "a\nb\nc\n").await;
+    let written = web.call("POST /topics/t/records?input=lines&keep_partitions", &[], "a\nb\nc\n").await;
+    assert_eq!(written.json()["warning"], "keep_partitions has no effect without input=json");
     let lines = web.call("POST /queues/q/receive?topic=t&limit=5", &[], "").await.body;
     let receipts = Vec::from_iter(
         serde_json::Deserializer::from_slice(&lines)
@@ -42,5 +45,15 @@ async fn a_worker_receives_and_settles() {
         ("GET /queues/q/receive?topic=t", 405),
     ] {
         assert_eq!(web.call(line, &[], "").await.status, status, "{line}");
+    }
+
+    for is_enabled in [false, true] {
+        let setting = format!("delay.header.enable={is_enabled}");
+        dev.cli(&["topic", "alter", "t", "--config", &setting]).run().ok();
+        let produced = dev.cli(&["produce", "t", "-H", "thalweg-delay=1h30m"]).input("later").run().ok();
+        assert_eq!(produced.stderr.contains("has no effect"), !is_enabled);
+        let written =
+            web.call("POST /topics/t/records?header=thalweg-delay:PT10M", &[], "later").await.json();
+        assert_eq!(written["warning"].is_string(), !is_enabled, "{written}");
     }
 }

@@ -1,7 +1,7 @@
 //! The arguments of `thalweg bench`.
 
 use super::records::{IsolationArg, acks, compression};
-use crate::values::{millis, size};
+use crate::values::{millis, seconds, size};
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -91,7 +91,7 @@ pub struct Common {
     #[arg(long, env = "THALWEG_RECORD_SIZE", value_name = "B", default_value_t = 1024, value_parser = size)]
     pub record_size: usize,
     /// Duration in seconds [default: 10, unless --records is set]
-    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", conflicts_with = "records")]
+    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", value_parser = seconds, conflicts_with = "records")]
     pub seconds: Option<f64>,
     /// Stop after this number of records
     #[arg(long, env = "THALWEG_RECORDS", value_name = "N")]
@@ -247,7 +247,7 @@ pub struct HeartbeatsBench {
     #[arg(long, env = "THALWEG_INTERVAL_MS", value_name = "MS", default_value_t = 3_000, value_parser = millis)]
     pub interval_ms: u64,
     /// Duration of the measurement, in seconds
-    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 20.0)]
+    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", value_parser = seconds, default_value_t = 20.0)]
     pub seconds: f64,
     /// Process id of a coordinator or a `thalweg dev` on this machine, to measure its CPU time and memory.
     /// Can be repeated
@@ -298,7 +298,7 @@ pub struct ConsumerBench {
 #[derive(Debug, Clone, Args)]
 pub struct TransactionsBench {
     /// Duration of each measurement, in seconds
-    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 5.0)]
+    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", value_parser = seconds, default_value_t = 5.0)]
     pub seconds: f64,
     /// How often the measurements with and without transactions are repeated
     #[arg(long, env = "THALWEG_ROUNDS", value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
@@ -337,7 +337,7 @@ pub struct ScaleBench {
     #[arg(long, env = "THALWEG_METRICS", value_name = "HOST:PORT")]
     pub metrics: Option<HostPort>,
     /// Duration of each measurement of producers, in seconds
-    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 3.0)]
+    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", value_parser = seconds, default_value_t = 3.0)]
     pub seconds: f64,
     /// Size of the topic that is read beside the producer. Deletion and compaction use less. 0: skip these
     /// three
@@ -363,7 +363,7 @@ pub struct SuiteBench {
     #[command(flatten)]
     pub limits: LimitsBench,
     /// Duration of each measurement, in seconds
-    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 5.0)]
+    #[arg(long, env = "THALWEG_SECONDS", value_name = "S", value_parser = seconds, default_value_t = 5.0)]
     pub seconds: f64,
     /// Replication factor of the new topics. Above 1, the measurements of a replicated cluster run
     #[arg(long, env = "THALWEG_REPLICATION_FACTOR", value_name = "R", default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=100))]

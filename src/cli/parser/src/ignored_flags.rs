@@ -10,6 +10,8 @@ enum When {
     Without(&'static str),
     With(&'static str),
     WithInput(InputFormat),
+    /// With `--null-value`.
+    WithoutValues,
     /// With both `--null-value` and `--key`.
     WithOneTombstone,
     /// The other flag has the value `off`.
@@ -28,6 +30,14 @@ const RULES: &[(&str, &str, When)] = &[
     ("produce", "key_separator", When::WithInput(InputFormat::Json)),
     ("produce", "keep_partitions", When::WithInput(InputFormat::Lines)),
     ("produce", "files", When::WithOneTombstone),
+    ("produce", "encode", When::WithoutValues),
+    ("produce", "subject", When::WithoutValues),
+    ("produce", "schema_version", When::WithoutValues),
+    ("produce", "message", When::WithoutValues),
+    ("queue/work", "reject_status", When::Without("command")),
+    ("queue/work", "snooze", When::Without("command")),
+    ("queue/work", "snooze_status", When::Without("snooze")),
+    ("queue/work", "output", When::With("command")),
     ("consume", "commit_interval_ms", When::Without("group")),
     ("consume", "session_timeout_ms", When::Without("group")),
     ("consume", "max_poll_interval_ms", When::Without("group")),
@@ -44,12 +54,23 @@ const RULES: &[(&str, &str, When)] = &[
     (BROKERS, "oidc_audience", When::Without("oidc_issuer")),
 ];
 
+/// The innermost subcommand: its path, such as `queue/work`, and its arguments.
+pub(crate) fn subcommand(mut matches: &ArgMatches) -> (String, &ArgMatches) {
+    let mut path = Vec::new();
+    while let Some((name, inner)) = matches.subcommand() {
+        path.push(name);
+        matches = inner;
+    }
+    (path.join("/"), matches)
+}
+
 /// One sentence for each flag on the command line that has no effect.
 pub fn warnings(matches: &ArgMatches) -> Vec<String> {
-    // `broker list` and the like are no servers.
-    let command = matches.subcommand().filter(|(_, matches)| matches.subcommand().is_none());
-    let Some((name, matches)) = command else { return Vec::new() };
-    let flag = |id: &str| format!("--{}", id.replace('_', "-"));
+    let (name, matches) = subcommand(matches);
+    let flag = |id: &str| match id {
+        "command" => "a command".to_owned(),
+        _ => format!("--{}", id.replace('_', "-")),
+    };
     // A key separator implies plain lines.
     let input = || {
         matches
@@ -71,6 +92,7 @@ pub fn warnings(matches: &ArgMatches) -> Vec<String> {
             When::WithInput(InputFormat::Lines) if input() == Some(InputFormat::Lines) => {
                 "with plain lines".to_owned()
             }
+            When::WithoutValues if matches.get_flag("null_value") => "with --null-value".to_owned(),
             When::WithOneTombstone if matches.get_flag("null_value") && matches.contains_id("key") => {
                 return Some("no file is read with both --null-value and --key".to_owned());
             }
@@ -112,6 +134,11 @@ mod tests {
                 "produce t --keep-partitions --key-separator :",
                 "--keep-partitions has no effect with plain lines",
             ),
+            ("produce t --null-value --encode", "--encode has no effect with --null-value"),
+            ("queue work q t --reject-status 3", "--reject-status has no effect without a command"),
+            ("queue work q t --snooze 1m", "--snooze has no effect without a command"),
+            ("queue work q t --snooze-status 3 -- true", "--snooze-status has no effect without --snooze"),
+            ("queue work q t -o json -- true", "--output has no effect with a command"),
             ("consume t --commit-interval-ms 5", "--commit-interval-ms has no effect without --group"),
             ("consume t --session-timeout-ms 5", "--session-timeout-ms has no effect without --group"),
             ("consume t --max-poll-interval-ms 5", "--max-poll-interval-ms has no effect without --group"),
@@ -131,6 +158,7 @@ mod tests {
             "consume t",
             "consume t --group g --commit-interval-ms 5",
             "topic list",
+            "queue work q t --reject-status 3 --snooze 1m --snooze-status 4 -- true",
             "broker list --bootstrap a:1",
             "dev --access-control required --admin-token-file t",
             "broker --node-id 1 --controllers a:1 --data-dir d",

@@ -7,6 +7,7 @@
 #![allow(missing_docs, reason = "clap prints doc comments as help, so only help texts have them")]
 
 mod access;
+pub mod bare_numbers;
 mod cleaner;
 pub mod completions;
 mod connection_limits;

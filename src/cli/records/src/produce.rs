@@ -62,6 +62,7 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
         results: Arc::default(),
         printer: (global.output == OutputFormat::Json).then(Printer::start),
     };
+    sending.warn_of_ignored_delay(&client).await;
     let progress = progress_bar(&args.files);
     let mut input = Input::open(&args, &metadata, &progress, Encoder::of(&args, client.admin()))?;
     let sent = match &args.transactional_id {
@@ -114,6 +115,20 @@ enum Target<'a, 't> {
 }
 
 impl Sending<'_> {
+    /// Warns if `--header` names a delay that does not apply. A caller may be unable to read the settings.
+    async fn warn_of_ignored_delay(&self, client: &Client) {
+        if !thalweg_core::delay::Delay::is_named(self.headers.iter().copied()) {
+            return;
+        }
+        if self.delay.is_some() {
+            eprintln!("warning: a delay header has no effect with --delay or --deliver-at");
+        } else if let Ok(settings) = client.admin().describe_configs(&self.args.topic).await
+            && !settings.iter().any(|one| one.name == "delay.header.enable" && one.value == "true")
+        {
+            eprintln!("warning: a delay header has no effect without the topic setting delay.header.enable");
+        }
+    }
+
     /// Sends the whole input. Returns what was written, for people.
     async fn without_transactions(
         &self,

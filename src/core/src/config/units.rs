@@ -69,6 +69,7 @@ mod tests {
         for (key, given, wanted) in [
             ("retention.ms", "7d", "604800000"),
             ("retention.ms", " 90 s ", "90000"),
+            ("retention.ms", "1.5h", "5400000"),
             ("retention.ms", "1500ms", "1500"),
             ("segment.bytes", "1GB", "1000000000"),
             ("segment.bytes", "1GiB", "1073741824"),
@@ -78,7 +79,7 @@ mod tests {
             ("retention.ms", "1500us", "1500us"),
             ("retention.ms", "604800000", "604800000"),
             ("retention.ms", "-1", "-1"),
-            ("retention.ms", "7 weeks", "7 weeks"),
+            ("retention.ms", "7 months", "7 months"),
             ("retention.ms", "1GB", "1GB"),
             ("retention.ms", "99999999999999999d", "99999999999999999d"),
             ("min.insync.replicas", "2m", "2m"),
