@@ -127,9 +127,9 @@ pub use net::{BoxedIo, Connector, Io, TcpConnector, Token, TokenError};
 pub use producer::{
     Acks, Delay, DelayedDelivery, DelayedRecord, Delivery, DeliveryError, OwnedHeader, OwnedRecord,
     Partitioner, PartitionerFn, Producer, ProducerConfig, ProducerInterceptor, ProducerRecord, Record,
-    RecordMetadata, SendError, Serializer, TypedProducer, serializers,
+    RecordMetadata, SendError, Serializer, TypedProducer, message_id, serializers,
 };
-pub use queue::{Job, JobError, Worker, WorkerConfig};
+pub use queue::{Job, JobError, JobPosition, Worker, WorkerConfig, WorkerNotice};
 pub use raw::{RawAck, RawProduceStream};
 pub use reader::{
     Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig, TopicChange,

@@ -1,6 +1,6 @@
 //! [`Link`]: one Work stream.
 
-use super::Worker;
+use super::{Worker, WorkerNotice};
 use crate::client::MAX_CONTROL_MESSAGE;
 use crate::net::Purpose;
 use crate::proto::queue_service_client::QueueServiceClient;
@@ -27,6 +27,7 @@ impl Link {
     /// ended without a message.
     pub(super) async fn open(worker: &Worker, mut failures: u32) -> Result<Link, ClientError> {
         let config = worker.client.config();
+        let mut is_reported = false;
         loop {
             if let Some(retries) = failures.checked_sub(1) {
                 worker.client.rotate_endpoints();
@@ -36,17 +37,24 @@ impl Link {
             match opened
                 .unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not answer").into()))
             {
-                Err(error) if error.retriable() && failures.is_power_of_two() => {
-                    tracing::warn!(group = worker.config.group, %error, "the worker cannot reach its queue, and tries again");
+                Ok(link) if is_reported => {
+                    worker.notify(WorkerNotice::Reconnected);
+                    return Ok(link);
                 }
-                Err(error) if error.retriable() => {}
+                Err(error) if error.retriable() => {
+                    if failures.is_power_of_two() || (failures > 0 && !is_reported) {
+                        worker.notify(WorkerNotice::Unreachable(error));
+                        is_reported = true;
+                    }
+                }
                 opened => return opened,
             }
             failures = failures.saturating_add(1);
         }
     }
 
-    async fn open_once(Worker { client, config }: &Worker) -> Result<Link, ClientError> {
+    async fn open_once(worker: &Worker) -> Result<Link, ClientError> {
+        let Worker { client, config, .. } = worker;
         let endpoint =
             client.endpoints().into_iter().next().ok_or(ClientError::Protocol("no broker is known"))?;
         let channel = client.channels().get(Purpose::Fetch, &endpoint)?;
@@ -67,14 +75,17 @@ impl Link {
             return Err(ClientError::Protocol("a Work stream does not begin with `started`"));
         };
         for topic in started.missing_topics {
-            tracing::warn!(group = config.group, topic, "the topic does not exist; the worker waits for it");
+            worker.notify(WorkerNotice::MissingTopic(topic));
         }
         Ok(link)
     }
 
-    /// Sends a message. If the stream is broken, [`next`](Self::next) tells why.
-    pub(super) fn send(&self, request: proto::WorkRequest) {
-        self.requests.iter().for_each(|requests| drop(requests.send(request.clone())));
+    /// Sends settlements and credit. If the stream is broken, [`next`](Self::next) tells why.
+    pub(super) fn send(&self, settle_id: u64, settlements: &[proto::Settlement], credit: usize) {
+        let Some(requests) = &self.requests else { return };
+        let settlements = settlements.to_vec();
+        let _ =
+            requests.send(proto::WorkRequest { start: None, credit: credit as u32, settlements, settle_id });
     }
 
     /// Half-closes the stream.

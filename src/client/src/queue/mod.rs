@@ -1,15 +1,21 @@
 //! [`Worker`]: runs a handler for each record of a queue.
 
+mod handlers;
 mod link;
+mod notice;
 mod run;
+mod settlements;
+
+pub use notice::{JobPosition, WorkerNotice};
 
 use crate::setters::setters;
 use crate::{Client, ClientError, ConfigError, proto};
+use handlers::Tasks;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::PartitionId;
 use thalweg_core::queue::{LOCK_DURATIONS, MAX_RECORDS};
+use thalweg_core::{Offset, PartitionId};
 
 /// The settings of a [`Worker`]. All others belong to the queue: see [`Admin::configure_queue`](crate::Admin::configure_queue).
 #[derive(Debug, Clone)]
@@ -25,6 +31,9 @@ pub struct WorkerConfig {
     pub lock: Option<Duration>,
     /// The worker stops after this many jobs. Default: no limit.
     pub max_jobs: Option<u64>,
+    /// Whether a handler's future is dropped when its lock is lost. Default: the handler runs on, and its
+    /// success counts unless another worker has the job.
+    pub cancel_lost_jobs: bool,
 }
 
 impl WorkerConfig {
@@ -39,11 +48,22 @@ impl WorkerConfig {
             concurrency: 1,
             lock: None,
             max_jobs: None,
+            cancel_lost_jobs: false,
         }
+    }
+
+    fn check(&self) -> Result<(), ConfigError> {
+        if !(1..=MAX_RECORDS as usize).contains(&self.concurrency) {
+            return Err(ConfigError::new("concurrency", format!("it must be from 1 to {MAX_RECORDS}")));
+        }
+        if self.lock.is_some_and(|lock| !LOCK_DURATIONS.contains(&lock)) {
+            return Err(ConfigError::new("lock", "it must be from 1 s to 12 h"));
+        }
+        Ok(())
     }
 }
 
-setters!(WorkerConfig { concurrency: usize, some lock: Duration, some max_jobs: u64, });
+setters!(WorkerConfig { concurrency: usize, some lock: Duration, some max_jobs: u64, cancel_lost_jobs: bool, });
 
 /// A record that is locked for this worker.
 #[derive(Debug, Clone)]
@@ -59,6 +79,17 @@ pub struct Job {
     pub delivery_count: u32,
     /// Whether the record is dead if this job fails.
     pub is_last_delivery: bool,
+}
+
+impl Job {
+    /// The place of the record.
+    pub fn position(&self) -> JobPosition {
+        JobPosition {
+            topic: Arc::clone(&self.topic),
+            partition: self.partition,
+            offset: Offset(self.record.offset),
+        }
+    }
 }
 
 /// Why a job is not done. Each error converts to [`JobError::failed`], so a handler can use `?`.
@@ -78,6 +109,12 @@ impl JobError {
     /// Like [`failed`](Self::failed), with this pause. At most 24 hours.
     pub fn retry_after(pause: Duration) -> JobError {
         JobError { pause: Some(pause), ..JobError::failed("") }
+    }
+
+    /// The job cannot run yet. The record is delivered again after this pause of at most 24 hours, and this
+    /// delivery does not count. Below feature level 19, the worker reports [`WorkerNotice::NotSnoozed`].
+    pub fn snooze(pause: Duration) -> JobError {
+        JobError { outcome: proto::Outcome::Snooze, ..JobError::retry_after(pause) }
     }
 
     /// The record can never be processed. It is dead.
@@ -101,11 +138,15 @@ impl<E: std::error::Error> From<E> for JobError {
 ///
 /// ```no_run
 /// use thalweg_client::{Client, WorkerConfig};
+/// use tokio::signal::unix::{SignalKind, signal};
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let client = Client::connect("127.0.0.1:9292").await?;
 /// let worker = client.worker(WorkerConfig::new("mailers", ["mails"]).concurrency(8));
-/// worker.run(|job| async move { Ok(println!("{:?}", job.record.value)) }).await?;
+/// // After SIGTERM, the running jobs finish.
+/// let mut terminate = signal(SignalKind::terminate())?;
+/// let stop = async { terminate.recv().await.unwrap_or_default() };
+/// worker.run_until(stop, |job| async move { Ok(println!("{:?}", job.record.value)) }).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -113,20 +154,33 @@ impl<E: std::error::Error> From<E> for JobError {
 pub struct Worker {
     client: Client,
     config: WorkerConfig,
+    listener: Option<Listener>,
 }
+
+type Listener = Arc<dyn Fn(&WorkerNotice) + Send + Sync>;
 
 impl Client {
     /// Makes a worker of a queue. It does nothing until it runs.
     pub fn worker(&self, config: WorkerConfig) -> Worker {
         self.begin_use();
-        Worker { client: self.clone(), config }
+        Worker { client: self.clone(), config, listener: None }
     }
 }
 
 impl Worker {
+    /// Reports lost locks, outages and the like to `listener`, which must not block. By default, they are
+    /// logged with `tracing`.
+    #[must_use]
+    pub fn on_notice(self, listener: impl Fn(&WorkerNotice) + Send + Sync + 'static) -> Worker {
+        Worker { listener: Some(Arc::new(listener)), ..self }
+    }
+
     /// Calls `handler` for each record, and runs the returned future as a task. Its lock is renewed meanwhile. `Ok`
     /// accepts the record, and a panic counts as [`JobError::failed`]. The worker connects again after errors that may
     /// pass, and returns others.
+    ///
+    /// At the queue's job timeout, the handler's future is dropped. A handler that blocks its thread delays
+    /// renewals and settlements: use [`run_blocking_until`](Self::run_blocking_until) for it.
     ///
     /// Dropping the future aborts the handlers. Their records are delivered again when their locks have expired.
     pub async fn run<F>(&self, handler: impl FnMut(Job) -> F) -> Result<(), ClientError>
@@ -141,17 +195,35 @@ impl Worker {
     pub async fn run_until<F>(
         &self,
         stop: impl Future<Output = ()>,
-        handler: impl FnMut(Job) -> F,
+        mut handler: impl FnMut(Job) -> F,
     ) -> Result<(), ClientError>
     where
         F: Future<Output = Result<(), JobError>> + Send + 'static,
     {
-        if !(1..=MAX_RECORDS as usize).contains(&self.config.concurrency) {
-            return Err(ConfigError::new("concurrency", format!("it must be from 1 to {MAX_RECORDS}")).into());
+        run::run(self, stop, move |tasks: &mut Tasks, job| tasks.spawn(handler(job))).await
+    }
+
+    /// Like [`run_until`](Self::run_until), for a handler that computes or uses blocking I/O. It runs on the
+    /// runtime's blocking threads, where it cannot be cancelled. After a job timeout or a lost lock, it still
+    /// counts towards the concurrency, and its success counts unless another worker has the job.
+    pub async fn run_blocking_until(
+        &self,
+        stop: impl Future<Output = ()>,
+        handler: impl Fn(Job) -> Result<(), JobError> + Send + Sync + 'static,
+    ) -> Result<(), ClientError> {
+        let handler = Arc::new(handler);
+        let spawn = move |tasks: &mut Tasks, job| {
+            let handler = Arc::clone(&handler);
+            tasks.spawn_blocking(move || handler(job))
+        };
+        run::run(self, stop, spawn).await
+    }
+
+    fn notify(&self, notice: WorkerNotice) {
+        match (&self.listener, &notice) {
+            (Some(listener), _) => listener(&notice),
+            (None, WorkerNotice::Reconnected) => tracing::info!(group = self.config.group, "{notice}"),
+            (None, _) => tracing::warn!(group = self.config.group, "{notice}"),
         }
-        if self.config.lock.is_some_and(|lock| !LOCK_DURATIONS.contains(&lock)) {
-            return Err(ConfigError::new("lock", "it must be from 1 s to 12 h").into());
-        }
-        run::run(self, stop, handler).await
     }
 }

@@ -1,36 +1,31 @@
-//! The loop of a worker: starts handlers, renews their locks, and sends their settlements. Handlers and locks outlive a
-//! stream.
+//! The loop of a worker: starts handlers, renews their locks, and sends their settlements. Handlers and locks
+//! outlive a stream.
 
+use super::handlers::{Ended, Handlers, Spawn, TIMED_OUT};
 use super::link::Link;
-use super::{Job, JobError, Worker};
+use super::settlements::{Finished, Locked, ranges, renewals};
+use super::{Job, JobError, Worker, WorkerNotice};
+use crate::ClientError;
 use crate::proto::work_response::Event;
-use crate::{ClientError, proto};
+use crate::proto::{self, Outcome, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::queue::{MAX_PAUSE, MAX_REASON_BYTES};
-use thalweg_core::{PartitionId, Retriable};
+use thalweg_core::queue::MAX_PAUSE;
+use thalweg_core::{ErrorCode, PartitionId, Retriable};
 use thalweg_proto::ApiError;
-use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 /// The most settlements in one message. With long names and reasons, it stays below the broker's limit.
 const MAX_SETTLEMENTS: usize = 1_000;
-/// While this many messages with settlements have no answer, the worker collects its next settlements and credit.
-/// Neighbouring records then share one settlement.
+/// While this many messages with settlements have no answer, the worker collects its next settlements and
+/// credit. Neighbouring records then share one settlement.
 const MAX_UNANSWERED: usize = 2;
-
-/// A locked record. The order puts the records of one lock together.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Locked {
-    lock_id: u64,
-    topic: Arc<str>,
-    partition: i32,
-    offset: i64,
-}
+/// The shortest time between two renewals. A record can arrive with almost nothing left of its lock.
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 
 struct Run<'a> {
     worker: &'a Worker,
@@ -41,12 +36,13 @@ struct Run<'a> {
     credit: usize,
     /// How many more jobs may begin.
     jobs_left: u64,
-    tasks: JoinSet<Result<(), JobError>>,
-    running: HashMap<Id, Locked>,
-    /// The outcomes that are not sent yet. `None` accepts.
-    finished: Vec<(Locked, Option<JobError>)>,
+    handlers: Handlers,
+    /// The outcomes that are not sent yet.
+    finished: Vec<Finished>,
     /// The settlements that are not answered, by their id. A new stream sends them again.
-    unanswered: BTreeMap<u64, Vec<proto::Settlement>>,
+    unanswered: BTreeMap<u64, Vec<Settlement>>,
+    /// The renewals that are not answered, by their id. The broker answers them or the stream ends.
+    renewing: BTreeMap<u64, Vec<Settlement>>,
     last_settle_id: u64,
     /// The settlements up to this id were first sent on an earlier stream, where they may have worked.
     resent_upto: u64,
@@ -54,36 +50,19 @@ struct Run<'a> {
     renew_at: Option<Instant>,
 }
 
-pub(super) async fn run<F>(
+pub(super) async fn run(
     worker: &Worker,
     stop: impl Future<Output = ()>,
-    mut handler: impl FnMut(Job) -> F,
-) -> Result<(), ClientError>
-where
-    F: Future<Output = Result<(), JobError>> + Send + 'static,
-{
-    let (tasks, running, finished, unanswered) = Default::default();
-    let jobs_left = worker.config.max_jobs.unwrap_or(u64::MAX);
-    let mut run = Run {
-        worker,
-        link: None,
-        failures: 0,
-        credit: 0,
-        jobs_left,
-        tasks,
-        running,
-        finished,
-        unanswered,
-        last_settle_id: 0,
-        resent_upto: 0,
-        renew_every: Duration::ZERO,
-        renew_at: None,
-    };
+    mut spawn: impl Spawn,
+) -> Result<(), ClientError> {
+    worker.config.check()?;
+    let mut run = Run::new(worker);
     let mut opening: Option<BoxFuture<'_, _>> = None;
-    let (mut stop, mut give_up_at) = (std::pin::pin!(stop.fuse()), None);
+    let mut stop = std::pin::pin!(stop.fuse());
+    let mut give_up_at = None;
     loop {
         run.send();
-        let is_done = run.jobs_left == 0 && run.running.is_empty();
+        let is_done = run.jobs_left == 0 && run.handlers.count() == 0;
         let is_settled = run.finished.is_empty() && run.unanswered.is_empty();
         match &mut run.link {
             None if is_done && is_settled => return Ok(()),
@@ -92,63 +71,78 @@ where
             Some(_) => {}
         }
         give_up_at = give_up_at.or(is_done.then(|| Instant::now() + worker.client.config().request_timeout));
+        let next_deadline = run.handlers.next_deadline();
         tokio::select! {
             biased;
             () = &mut stop, if run.jobs_left > 0 => run.jobs_left = 0,
+            Some(()) = OptionFuture::from(next_deadline.map(sleep_until)) => run.time_out(),
             Some(()) = OptionFuture::from(run.renew_at.map(sleep_until)) => run.renew(),
-            Some(ended) = run.tasks.join_next_with_id() => {
+            Some(ended) = run.handlers.next_ended() => {
                 // Handlers that end at the same time share a message.
                 tokio::task::yield_now().await;
                 run.finish(ended);
-                while let Some(ended) = run.tasks.try_join_next_with_id() {
-                    run.finish(ended);
-                }
             }
-            Some(event) = OptionFuture::from(run.link.as_mut().map(Link::next)) => run.receive(event, &mut handler)?,
+            Some(event) = OptionFuture::from(run.link.as_mut().map(Link::next)) => {
+                run.receive(event, &mut spawn)?;
+            }
             Some(opened) = OptionFuture::from(opening.as_mut()) => {
                 opening = None;
                 run.begin(opened?);
             }
             Some(()) = OptionFuture::from(give_up_at.map(sleep_until)) => {
-                let lost = Status::deadline_exceeded("the last settlements got no answer, so their records may be delivered again");
-                return if is_settled { Ok(()) } else { Err(lost.into()) };
+                let message = "the last settlements got no answer, so their records may be delivered again";
+                return if is_settled { Ok(()) } else { Err(Status::deadline_exceeded(message).into()) };
             }
         }
     }
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(worker: &'a Worker) -> Run<'a> {
+        Run {
+            worker,
+            link: None,
+            failures: 0,
+            credit: 0,
+            jobs_left: worker.config.max_jobs.unwrap_or(u64::MAX),
+            handlers: Handlers::default(),
+            finished: Vec::new(),
+            unanswered: BTreeMap::new(),
+            renewing: BTreeMap::new(),
+            last_settle_id: 0,
+            resent_upto: 0,
+            renew_every: Duration::ZERO,
+            renew_at: None,
+        }
+    }
+
     /// Continues on a new stream.
     fn begin(&mut self, link: Link) {
         for (settle_id, settlements) in &self.unanswered {
-            link.send(proto::WorkRequest {
-                settle_id: *settle_id,
-                settlements: settlements.clone(),
-                ..Default::default()
-            });
+            link.send(*settle_id, settlements, 0);
         }
-        (self.link, self.credit, self.failures) = (Some(link), 0, self.failures.saturating_add(1));
+        self.link = Some(link);
+        self.credit = 0;
+        self.failures = self.failures.saturating_add(1);
         self.resent_upto = self.last_settle_id;
+        self.renewing.clear();
         self.renew();
     }
 
-    fn receive<F>(
+    fn receive(
         &mut self,
         event: Result<Option<Event>, ClientError>,
-        handler: &mut impl FnMut(Job) -> F,
-    ) -> Result<(), ClientError>
-    where
-        F: Future<Output = Result<(), JobError>> + Send + 'static,
-    {
+        spawn: &mut impl Spawn,
+    ) -> Result<(), ClientError> {
         match event {
             Ok(Some(Event::Delivered(delivered))) => {
-                delivered.deliveries.into_iter().for_each(|delivery| self.start(delivery, handler))
+                delivered.deliveries.into_iter().for_each(|delivery| self.start(delivery, spawn))
             }
             Ok(Some(Event::Settled(settled))) => self.answered(settled)?,
             Ok(Some(Event::Started(_))) => {}
             Err(error) if !error.retriable() => return Err(error),
-            Err(error) if error.code() == Some(thalweg_core::ErrorCode::StorageError) => {
-                tracing::warn!(%error, "records of a queue cannot be read; retrying");
+            Err(error) if error.code() == Some(ErrorCode::StorageError) => {
+                self.worker.notify(WorkerNotice::Unreadable(error));
                 self.link = None;
             }
             Ok(None) | Err(_) => self.link = None,
@@ -157,69 +151,111 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn start<F>(&mut self, delivery: proto::Delivery, handler: &mut impl FnMut(Job) -> F)
-    where
-        F: Future<Output = Result<(), JobError>> + Send + 'static,
-    {
-        let proto::Delivery { topic, partition, records, lock_id, lock_ms, delivery_count, is_last_delivery } =
-            delivery;
-        let topic = Arc::<str>::from(topic);
-        self.credit = self.credit.saturating_sub(records.len());
+    fn start(&mut self, delivery: proto::Delivery, spawn: &mut impl Spawn) {
+        let now = Instant::now();
+        let topic = Arc::<str>::from(delivery.topic);
+        let deadline = delivery.timeout_ms.map(|ms| now + Duration::from_millis(ms.into()));
+        self.credit = self.credit.saturating_sub(delivery.records.len());
         // The queue's setting may change while older locks are held.
-        let third = Duration::from_millis(lock_ms.into()) / 3;
+        let third = (Duration::from_millis(delivery.lock_ms.into()) / 3).max(MIN_RENEWAL_INTERVAL);
         self.renew_every = if self.renew_at.is_none() { third } else { third.min(self.renew_every) };
-        self.renew_at = self.renew_at.into_iter().chain([Instant::now() + third]).min();
-        for record in records {
-            let locked = Locked { lock_id, topic: Arc::clone(&topic), partition, offset: record.offset };
-            let Some(left) = self.jobs_left.checked_sub(1) else {
-                self.finished.push((locked, Some(JobError::not_begun())));
-                continue;
-            };
-            self.jobs_left = left;
+        self.renew_at = self.renew_at.into_iter().chain([now + third]).min();
+        for record in delivery.records {
             let job = Job {
                 topic: Arc::clone(&topic),
-                partition: PartitionId(partition),
+                partition: PartitionId(delivery.partition),
                 record,
-                delivery_count,
-                is_last_delivery,
+                delivery_count: delivery.delivery_count,
+                is_last_delivery: delivery.is_last_delivery,
             };
-            self.running.insert(self.tasks.spawn(handler(job)).id(), locked);
+            let locked = Locked { lock_id: delivery.lock_id, at: job.position() };
+            if self.jobs_left == 0 {
+                self.finished.push((locked, Err(JobError::not_begun())));
+            } else {
+                self.jobs_left -= 1;
+                self.handlers.start(spawn, job, locked, deadline);
+            }
         }
     }
 
-    fn finish(&mut self, ended: Result<(Id, Result<(), JobError>), JoinError>) {
-        let (id, result) = ended.unwrap_or_else(|panic| (panic.id(), Err(JobError::failed(panic))));
-        self.finished.extend(self.running.remove(&id).map(|locked| (locked, result.err())));
+    fn finish(&mut self, ended: Ended) {
+        for (locked, result) in self.handlers.outcomes(ended) {
+            if result.as_ref().is_err_and(|error| error.pause > Some(MAX_PAUSE)) {
+                self.worker.notify(WorkerNotice::PauseShortened(locked.at.clone()));
+            }
+            self.finished.push((locked, result));
+        }
     }
 
-    fn answered(
-        &mut self,
-        proto::WorkSettled { settle_id, failures, error }: proto::WorkSettled,
-    ) -> Result<(), ClientError> {
-        match error.as_ref().map(ApiError::from_proto) {
-            Some(error) if error.retriable() == Retriable::No => return Err(error.into()),
-            // Another broker may reach the coordinator.
-            Some(_) => self.link = None,
-            None if settle_id <= self.resent_upto => drop(self.unanswered.remove(&settle_id)),
-            None => {
-                let settlements = self.unanswered.remove(&settle_id).unwrap_or_default();
-                for (one, error) in failures
-                    .iter()
-                    .filter_map(|failure| settlements.get(failure.index as usize).zip(failure.error.as_ref()))
-                {
-                    let (group, topic) = (&self.worker.config.group, &one.topic);
-                    tracing::warn!(
-                        group,
-                        topic,
-                        one.partition,
-                        one.offset,
-                        error = error.message,
-                        "a record could not be settled"
-                    );
+    /// Cancels the overdue jobs. Each is released when its task has ended.
+    fn time_out(&mut self) {
+        for job in self.handlers.time_out(Instant::now()) {
+            self.worker.notify(WorkerNotice::TimedOut(job));
+        }
+    }
+
+    fn answered(&mut self, answer: proto::WorkSettled) -> Result<(), ClientError> {
+        if let Some(error) = &answer.error {
+            return self.message_failed(answer.settle_id, ApiError::from_proto(error));
+        }
+        if let Some(sent) = self.renewing.remove(&answer.settle_id) {
+            let lost = failures(&answer, &sent).filter(|(_, error)| error.code == ErrorCode::LockLost);
+            self.renewals_failed(lost.map(|(renewal, _)| renewal));
+        } else if let Some(sent) = self.unanswered.remove(&answer.settle_id) {
+            let may_have_worked = answer.settle_id <= self.resent_upto;
+            for (settlement, error) in failures(&answer, &sent) {
+                let is_expected = may_have_worked || settlement.reason == TIMED_OUT;
+                if !is_expected || error.code != ErrorCode::LockLost {
+                    self.settlement_failed(settlement, &error);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Handles an error that concerns all settlements of a message.
+    fn message_failed(&mut self, settle_id: u64, error: ApiError) -> Result<(), ClientError> {
+        if error.retriable() != Retriable::No {
+            // Another broker may reach the coordinator.
+            self.link = None;
+            return Ok(());
+        }
+        let Some(snoozes) = self.unanswered.remove(&settle_id).filter(|sent| sent.iter().all(is_snooze))
+        else {
+            return Err(error.into());
+        };
+        snoozes.iter().for_each(|snooze| self.settlement_failed(snooze, &error));
+        Ok(())
+    }
+
+    fn settlement_failed(&mut self, settlement: &Settlement, error: &ApiError) {
+        for locked in Locked::all_of(settlement) {
+            if is_snooze(settlement) && error.code != ErrorCode::LockLost {
+                self.worker.notify(WorkerNotice::NotSnoozed(locked.at.clone(), error.clone().into()));
+                let pause = Duration::from_millis(settlement.duration_ms().into());
+                self.finished.push((locked, Err(JobError::retry_after(pause))));
+            } else {
+                self.worker.notify(WorkerNotice::NotSettled(locked.at, error.clone().into()));
+            }
+        }
+    }
+
+    /// Gives up the jobs whose locks are lost. The renewal of a range also fails if only one of its records
+    /// is lost, or was settled meanwhile. So these records are renewed again, one by one.
+    fn renewals_failed<'s>(&mut self, failed: impl Iterator<Item = &'s Settlement>) {
+        let mut lost = BTreeSet::new();
+        let mut singles = Vec::new();
+        for renewal in failed {
+            if renewal.last_offset == Some(renewal.offset) {
+                lost.extend(Locked::all_of(renewal));
+            } else {
+                singles.extend(Locked::all_of(renewal).flat_map(|locked| renewals([locked])));
+            }
+        }
+        self.send_renewals(&singles);
+        for job in self.handlers.lose(&lost, self.worker.config.cancel_lost_jobs) {
+            self.worker.notify(WorkerNotice::LockLost(job));
+        }
     }
 
     /// Sends the new settlements, and credit for the free handlers.
@@ -227,61 +263,58 @@ impl Run<'_> {
         let Some(link) = self.link.as_ref().filter(|_| self.unanswered.len() < MAX_UNANSWERED) else {
             return;
         };
-        let free = (self.worker.config.concurrency.saturating_sub(self.running.len()) as u64)
-            .min(self.jobs_left) as usize;
+        let idle = self.worker.config.concurrency.saturating_sub(self.handlers.count());
+        let free = (idle as u64).min(self.jobs_left) as usize;
         let mut credit = free.saturating_sub(self.credit);
         self.credit += credit;
-        for some in ranges(std::mem::take(&mut self.finished)).chunks(MAX_SETTLEMENTS) {
+        // A broker that does not know snoozes refuses their whole message.
+        let (snoozes, others): (Vec<_>, Vec<_>) =
+            ranges(std::mem::take(&mut self.finished)).into_iter().partition(is_snooze);
+        for some in others.chunks(MAX_SETTLEMENTS).chain(snoozes.chunks(MAX_SETTLEMENTS)) {
             self.last_settle_id += 1;
             self.unanswered.insert(self.last_settle_id, some.to_vec());
-            let credit = std::mem::take(&mut credit) as u32;
-            link.send(proto::WorkRequest {
-                credit,
-                settle_id: self.last_settle_id,
-                settlements: some.to_vec(),
-                ..Default::default()
-            });
+            link.send(self.last_settle_id, some, std::mem::take(&mut credit));
         }
         if credit > 0 {
-            link.send(proto::WorkRequest { credit: credit as u32, ..Default::default() });
+            link.send(0, &[], credit);
         }
     }
 
-    /// Renews the locks that have no settlement yet. The answers do not matter: a lost lock fails its settlement too.
+    /// Renews the locks that have no settlement yet.
     fn renew(&mut self) {
-        let held = self.running.values().chain(self.finished.iter().map(|(locked, _)| locked));
-        let renewal = JobError { outcome: proto::Outcome::Renew, ..JobError::failed("") };
-        let renewals = ranges(held.map(|locked| (locked.clone(), Some(renewal.clone()))).collect());
-        self.renew_at = (!renewals.is_empty()).then(|| Instant::now() + self.renew_every);
-        for (link, some) in
-            self.link.iter().flat_map(|link| renewals.chunks(MAX_SETTLEMENTS).map(move |some| (link, some)))
-        {
-            link.send(proto::WorkRequest { settlements: some.to_vec(), ..Default::default() });
+        let held = self.handlers.held().chain(self.finished.iter().map(|(locked, _)| locked));
+        let renewals = renewals(held.cloned());
+        let late_by = self.renew_at.take().map_or(Duration::ZERO, |due| due.elapsed());
+        if renewals.is_empty() {
+            return;
+        }
+        if late_by > 2 * self.renew_every {
+            self.worker.notify(WorkerNotice::Stalled(late_by));
+        }
+        self.renew_at = Some(Instant::now() + self.renew_every);
+        self.send_renewals(&renewals);
+    }
+
+    fn send_renewals(&mut self, renewals: &[Settlement]) {
+        let Some(link) = &self.link else { return };
+        for some in renewals.chunks(MAX_SETTLEMENTS) {
+            self.last_settle_id += 1;
+            self.renewing.insert(self.last_settle_id, some.to_vec());
+            link.send(self.last_settle_id, some, 0);
         }
     }
 }
 
-/// One settlement for each run of neighbouring records with the same lock and outcome.
-fn ranges(mut outcomes: Vec<(Locked, Option<JobError>)>) -> Vec<proto::Settlement> {
-    outcomes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-    let runs = outcomes.chunk_by(|(one, outcome), (next, next_outcome)| {
-        (one.lock_id, &one.topic, one.partition, one.offset + 1, outcome)
-            == (next.lock_id, &next.topic, next.partition, next.offset, next_outcome)
-    });
-    Vec::from_iter(runs.map(|run| {
-        let (first, error) = &run[0];
-        proto::Settlement {
-            topic: first.topic.to_string(),
-            partition: first.partition,
-            offset: first.offset,
-            last_offset: Some(first.offset + run.len() as i64 - 1),
-            lock_id: first.lock_id,
-            outcome: error.as_ref().map_or(proto::Outcome::Accept, |error| error.outcome) as i32,
-            duration_ms: error
-                .as_ref()
-                .and_then(|error| error.pause)
-                .map(|pause| pause.min(MAX_PAUSE).as_millis() as u32),
-            reason: error.iter().flat_map(|error| error.reason.chars()).take(MAX_REASON_BYTES).collect(),
-        }
-    }))
+fn is_snooze(settlement: &Settlement) -> bool {
+    settlement.outcome() == Outcome::Snooze
+}
+
+/// The settlements of a message that have failed, with their errors.
+fn failures<'a>(
+    answer: &'a proto::WorkSettled,
+    sent: &'a [Settlement],
+) -> impl Iterator<Item = (&'a Settlement, ApiError)> {
+    answer.failures.iter().filter_map(|failure| {
+        sent.get(failure.index as usize).zip(failure.error.as_ref().map(ApiError::from_proto))
+    })
 }
