@@ -17,7 +17,7 @@ use thalweg_cli_args::records::start_flags;
 use thalweg_cli_common::CommandFuture;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_parser::settings::{self, ParseError};
-use thalweg_cli_parser::{Cli, Command, completions, ignored_flags, with_tip};
+use thalweg_cli_parser::{Cli, Command, bare_numbers, completions, ignored_flags, with_tip};
 use thalweg_cli_records as records;
 use thalweg_runtime::Telemetry;
 use thalweg_runtime::telemetry::ServiceInfo;
@@ -28,6 +28,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Runs the program with the arguments of the process. Exit codes: 0 success, 1 failed or refused, 2 wrong
 /// usage.
 pub fn main() -> ExitCode {
+    if let Some(code) = records::supervise_if_asked() {
+        return code;
+    }
     let matches = match settings::parse(std::env::args_os()) {
         Ok(matches) => matches,
         Err(ParseError::Usage(error)) => with_tip(error).exit(),
@@ -39,7 +42,7 @@ pub fn main() -> ExitCode {
     {
         return error.report();
     }
-    for warning in ignored_flags::warnings(&matches) {
+    for warning in [ignored_flags::warnings(&matches), bare_numbers::warnings(&matches)].concat() {
         eprintln!("warning: {warning}");
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
