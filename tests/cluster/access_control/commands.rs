@@ -137,7 +137,7 @@ fn commands_say_that_their_output_is_filtered() {
 
 #[test]
 fn a_redrive_does_not_skip_the_letters_of_a_hidden_topic() {
-    let secured = start_with_ann(&["read failed group:jobs*", "write mails"]);
+    let secured = start_with_ann(&["read failed group:jobs.retry", "describe group:jobs", "write mails"]);
     let admin = |line| command(&secured, "admin", line);
     admin("topic create mails wages failed --partitions 1").run().ok();
     admin("queue configure jobs --deliveries 1 --dead-letter-topic failed").run().ok();
@@ -266,4 +266,12 @@ async fn a_filter_reports_records_whose_schema_is_not_readable() {
     };
     let found: v1::SearchResponse = web.grpc("ConsumerService/Search", &[&bearer], search).await.unwrap();
     assert_eq!(found.results[0].undecoded.as_ref().unwrap().offset, 1);
+}
+
+#[test]
+fn benchmarks_without_the_sdk_send_the_token() {
+    let secured = Secured::start(&[]);
+    for line in ["bench unary --callers 1 --seconds 100ms", "bench group members --members 2"] {
+        command(&secured, "admin", line).run().ok();
+    }
 }

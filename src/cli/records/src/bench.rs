@@ -1,5 +1,6 @@
 //! `thalweg bench`: measures a cluster from the client side, and compares it with the limits of the machine.
 
+mod credential;
 mod fetch;
 mod group;
 mod latency;

@@ -63,8 +63,9 @@ impl Token {
         Ok(Token { inner: Arc::new(Inner { header, file }) })
     }
 
-    /// The value of the `authorization` header for the next call.
-    pub(crate) fn header(&self) -> HeaderValue {
+    /// The value of the `authorization` header for the next call, also for a generated gRPC client. Only
+    /// the calls of a [`Client`](crate::Client) renew the token.
+    pub fn header(&self) -> HeaderValue {
         self.inner.header.load().as_ref().clone()
     }
 

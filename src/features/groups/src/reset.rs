@@ -130,8 +130,10 @@ async fn check_empty(groups: &Groups, caller: &Caller, group: &GroupId) -> Resul
     match call::describe(groups, caller, group).await {
         Ok((found, _)) if found.members.is_empty() => Ok(()),
         Ok((found, _)) => {
-            let members = found.members.len();
-            let message = format!("the group has {members} members; stop them before you reset its offsets");
+            let message = match found.members.len() {
+                1 => "the group has 1 member; stop it before you reset the group's offsets".to_owned(),
+                members => format!("the group has {members} members; stop them before you reset its offsets"),
+            };
             Err(ApiError::new(ErrorCode::GroupNotEmpty, message).with_field("group_id"))
         }
         // A group that does not exist yet may get its first offsets.
@@ -152,7 +154,10 @@ async fn queue_starts(
         described => described?.0.description.unwrap_or_default(),
     };
     if !queue.workers.is_empty() {
-        let message = format!("the queue has {} workers; stop them before you reset it", queue.workers.len());
+        let message = match queue.workers.len() {
+            1 => "the queue has 1 worker; stop it before you reset the queue".to_owned(),
+            workers => format!("the queue has {workers} workers; stop them before you reset it"),
+        };
         return Err(ApiError::new(ErrorCode::GroupNotEmpty, message).with_field("group_id"));
     }
     Ok(queue

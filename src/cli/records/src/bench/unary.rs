@@ -1,5 +1,6 @@
 //! `bench unary`: measures unary calls with one record each, and compares them with empty calls.
 
+use super::credential::{Authenticated, authenticated};
 use super::report::{CpuMeter, Report, Samples};
 use super::{BenchTopic, Until};
 use std::time::{Duration, Instant};
@@ -59,6 +60,7 @@ pub async fn measure(
         acks: acks as i32,
         ..Default::default()
     };
+    let channel = authenticated(channel, client);
     let produce =
         || ProduceCall { producer: ProducerServiceClient::new(channel.clone()), request: request.clone() };
     let (records, samples) = call_all(args.callers, until, produce).await?;
@@ -144,7 +146,7 @@ impl Call for EmptyCall {
 }
 
 struct ProduceCall {
-    producer: ProducerServiceClient<Channel>,
+    producer: ProducerServiceClient<Authenticated>,
     request: proto::ProduceRequest,
 }
 

@@ -16,7 +16,8 @@ pub fn lines(response: &Response, is_dry_run: bool) -> Vec<String> {
     let schemas: u32 = response.topics.iter().map(|topic| topic.schema_count).sum();
     if schemas > 0 {
         let verb = if is_dry_run { "would add" } else { "added" };
-        lines.push(format!("{verb} {schemas} schemas to the registry"));
+        let noun = if schemas == 1 { "schema" } else { "schemas" };
+        lines.push(format!("{verb} {schemas} {noun} to the registry"));
     }
     if !response.not_restored.is_empty() {
         lines.push(String::new());

@@ -38,9 +38,9 @@ async fn measure(
     let until = args.common.until()?;
     let empty_rate = empty_calls(&connection(global, &global.bootstrap[0])?, args.callers, until).await?;
     let admin = client.admin();
-    let mut stubs = stubs(global, 1)?;
+    let mut stubs = stubs(global, client, 1)?;
     while stubs.len() < args.connections {
-        stubs.extend(self::stubs(global, 1)?);
+        stubs.extend(self::stubs(global, client, 1)?);
     }
     let name = group_name(client, "commits").await?;
     let groups: Vec<String> =

@@ -45,7 +45,7 @@ async fn measure(
     topic: &str,
 ) -> Result<Report, CliError> {
     let admin = client.admin();
-    let stubs = stubs(global, args.members)?;
+    let stubs = stubs(global, client, args.members)?;
     let name = group_name(client, "heartbeats").await?;
     let groups: Vec<String> = (0..args.groups).map(|index| format!("{name}-{index}")).collect();
     let shared = Arc::new(Shared {

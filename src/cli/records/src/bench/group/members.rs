@@ -56,7 +56,7 @@ async fn measure(
     topic: &str,
 ) -> Result<Report, CliError> {
     let admin = client.admin();
-    let stubs = stubs(global, args.members)?;
+    let stubs = stubs(global, client, args.members)?;
     let (group, ownership) = (group_name(client, "members").await?, Shared::default());
     let (leave, leaving) = watch::channel(None::<usize>);
     let partitions = args.partitions.unsigned_abs() as usize;

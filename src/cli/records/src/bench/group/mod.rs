@@ -10,6 +10,7 @@ mod servers;
 mod subscribe;
 mod subscribed_member;
 
+use super::credential::{Authenticated, authenticated};
 use super::require_temporary;
 use thalweg_cli_args::bench::GroupBench;
 use thalweg_cli_common::connect::{connect, refused};
@@ -28,7 +29,7 @@ const MAX_ANSWER: usize = 64 << 20;
 const MEMBERS_OF_A_CONNECTION: usize = 200;
 
 /// The generated gRPC client.
-pub type Stub = GroupServiceClient<Channel>;
+pub type Stub = GroupServiceClient<Authenticated>;
 
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: &GroupBench) -> Result<(), CliError> {
@@ -45,10 +46,12 @@ pub async fn run(global: &Global, args: &GroupBench) -> Result<(), CliError> {
 }
 
 /// Opens enough connections for `members`, spread over the brokers of `--bootstrap`.
-fn stubs(global: &Global, members: usize) -> Result<Vec<Stub>, CliError> {
+fn stubs(global: &Global, client: &Client, members: usize) -> Result<Vec<Stub>, CliError> {
     let connections = members.div_ceil(MEMBERS_OF_A_CONNECTION).max(1);
     let endpoints = global.bootstrap.iter().cycle().take(connections);
-    let stub = |channel| GroupServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER);
+    let stub = |channel| {
+        GroupServiceClient::new(authenticated(channel, client)).max_decoding_message_size(MAX_ANSWER)
+    };
     endpoints.map(|endpoint| connection(global, endpoint).map(stub)).collect()
 }
 

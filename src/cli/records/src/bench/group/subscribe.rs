@@ -40,7 +40,7 @@ async fn measure(
         None => args.common.until()?,
     };
     let group = group_name(client, "subscribe").await?;
-    let mut stub = stubs(global, 1)?.remove(0);
+    let mut stub = stubs(global, client, 1)?.remove(0);
     let (commands, mut queue) = mpsc::channel(QUEUE);
     let send_command = async |command: Command| {
         let request = proto::SubscribeRequest { command: Some(command), ..Default::default() };
