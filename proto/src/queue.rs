@@ -54,6 +54,7 @@ impl From<internal::ScanResponse> for ScanResult {
             epoch: answer.last_leader_epoch,
             log_start: answer.log_start_offset,
             is_at_end: answer.is_at_end,
+            lost_records: answer.lost_records,
         }
     }
 }
@@ -73,10 +74,14 @@ impl From<DeadRange> for v1::DeadRecords {
 }
 
 impl v1::QueuePartition {
-    /// The sums of the counts of partitions, with the first topic, the greatest age and the first problem. The log end
-    /// is absent if that of a partition is.
+    /// The sums of the counts of partitions, with the first topic, the greatest age and the first problem.
+    /// A count or an offset is absent if that of a partition is.
     pub fn sum(partitions: &[Self]) -> Self {
         let sum = |count: fn(&Self) -> i64| partitions.iter().map(count).fold(0, i64::saturating_add);
+        let sum_if_known = |count: fn(&Self) -> Option<i64>| {
+            partitions.iter().try_fold(0_i64, |sum, one| Some(sum.saturating_add(count(one)?)))
+        };
+        let problem = partitions.iter().map(|one| &one.problem).find(|text| !text.is_empty());
         Self {
             topic: partitions.first().map(|one| one.topic.clone()).unwrap_or_default(),
             waiting: sum(|one| one.waiting),
@@ -85,31 +90,67 @@ impl v1::QueuePartition {
             dead: sum(|one| one.dead),
             uncopied: sum(|one| one.uncopied),
             dead_total: sum(|one| one.dead_total),
+            accepted_total: sum_if_known(|one| one.accepted_total),
+            retried_total: sum_if_known(|one| one.retried_total),
+            expired_total: sum_if_known(|one| one.expired_total),
             oldest_age_ms: partitions.iter().filter_map(|one| one.oldest_age_ms).max(),
-            problem: partitions
-                .iter()
-                .map(|one| &one.problem)
-                .find(|text| !text.is_empty())
-                .cloned()
-                .unwrap_or_default(),
-            log_end_offset: partitions
-                .iter()
-                .try_fold(0i64, |sum, one| Some(sum.saturating_add(one.log_end_offset?))),
+            problem: problem.cloned().unwrap_or_default(),
+            start_offset: sum_if_known(|one| one.start_offset),
+            log_end_offset: sum_if_known(|one| one.log_end_offset),
             ..Self::default()
         }
     }
 
+    /// The number of waiting records. `None` if there may be more than the field `waiting` says.
+    pub fn known_waiting(&self) -> Option<i64> {
+        (self.start_offset.is_some() && self.log_end_offset.is_some()).then_some(self.waiting)
+    }
+
+    /// The waiting and locked records of these partitions, if their number is known. A queue without
+    /// partitions does not know its topics yet, and these may have records.
+    pub fn backlog(partitions: &[Self]) -> Option<i64> {
+        if partitions.is_empty() {
+            return None;
+        }
+        let sum = Self::sum(partitions);
+        Some(sum.known_waiting()?.saturating_add(sum.locked))
+    }
+
     /// The counts and the age, with the names that they have in JSON.
-    pub fn figures(&self) -> [(&'static str, Option<i64>); 7] {
+    pub fn figures(&self) -> [(&'static str, Option<i64>); 10] {
         [
-            ("waiting", Some(self.waiting)),
+            ("waiting", self.known_waiting()),
             ("locked", Some(self.locked)),
             ("retrying", Some(self.retrying)),
             ("dead", Some(self.dead)),
             ("uncopied", Some(self.uncopied)),
             ("dead_total", Some(self.dead_total)),
+            ("accepted_total", self.accepted_total),
+            ("retried_total", self.retried_total),
+            ("expired_total", self.expired_total),
             ("oldest_age_ms", self.oldest_age_ms),
         ]
+    }
+}
+
+impl v1::DescribeQueueResponse {
+    /// The names of the topics that the queue reads, in order.
+    pub fn topics(&self) -> Vec<&str> {
+        let mut topics = Vec::from_iter(self.partitions.iter().map(|one| one.topic.as_str()));
+        topics.dedup();
+        topics
+    }
+}
+
+impl v1::RedriveDeadLettersResponse {
+    /// Adds the result of one call to this total. Returns the `resume` for the next call.
+    pub fn add_step(&mut self, step: Self) -> Option<v1::RedrivePosition> {
+        self.records += step.records;
+        self.unverified += step.unverified;
+        self.skipped += step.skipped;
+        self.uncopied += step.uncopied;
+        self.refused.extend(step.refused);
+        step.resume
     }
 }
 
@@ -119,5 +160,29 @@ impl v1::ListGroupsRequest {
         let is_queue = |kind: i32| kind == v1::GroupKind::Queue as i32;
         let wanted = if self.kinds.is_empty() { &[0][..] } else { &self.kinds };
         wanted.iter().any(|wanted| is_queue(*wanted) == is_queue(kind as i32))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::v1::QueuePartition;
+
+    #[test]
+    fn the_backlog_includes_locked_records_and_is_absent_if_any_part_is_unknown() {
+        let known = QueuePartition {
+            start_offset: Some(0),
+            log_end_offset: Some(9),
+            waiting: 2,
+            locked: 3,
+            retrying: 4,
+            ..Default::default()
+        };
+        assert_eq!(QueuePartition::backlog(&[known.clone(), known.clone()]), Some(10));
+        assert_eq!(QueuePartition::backlog(&[]), None);
+        let without_leader = QueuePartition { log_end_offset: None, ..known.clone() };
+        let without_start = QueuePartition { start_offset: None, ..known.clone() };
+        for unknown in [without_leader, without_start] {
+            assert_eq!(QueuePartition::backlog(&[known.clone(), unknown]), None);
+        }
     }
 }

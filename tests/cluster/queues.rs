@@ -1,10 +1,16 @@
 //! Queues. `scripts/check-conformance` tests the libraries' workers, and `scripts/kafka-suites` Kafka's share consumers.
 
 mod commands;
+mod dead_jobs;
 mod faults;
+mod figures;
 mod http;
+mod job_control;
+mod ledger;
 mod logs;
 mod records;
+mod retention;
+mod workers;
 
 use crate::harness::{Api, Cli, Dev, eventually, repeated, within};
 use serde_json::Value;

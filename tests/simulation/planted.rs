@@ -52,6 +52,8 @@ fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::DeliveryNotRepeated
         | Bug::DeliveryWithNewEpoch
         | Bug::CancelTooLate
+        | Bug::RescheduleTooLate
+        | Bug::MessageIdsForgotten
         | Bug::ConditionIgnoresUncommitted => (Profile::Mixed, &[]),
         Bug::TokenIsEnough | Bug::EarlyLocalDeletion => (Profile::Mixed, &[]),
         Bug::SweepAfterRestore => {
@@ -61,6 +63,9 @@ fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
         | Bug::QueueSettlesInMemory
         | Bug::QueueForgetsLocks
         | Bug::QueueRetryFreesKey
+        | Bug::RetentionSkipsSilentQueue
+        | Bug::RedriveTrustsLetters
+        | Bug::QueueForgetsTotals
         | Bug::SchemaIdReturns
         | Bug::MarkerBeforeDecision
         | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
@@ -113,23 +118,33 @@ fn needs_delays(bug: Bug) -> bool {
     use Kind::{DeliveredAfterCancellation, DoubledDelayed, Early, LostDelayed, TwoWinners};
     matches!(
         own_anomaly(bug),
-        Some(Early | LostDelayed | DoubledDelayed | DeliveredAfterCancellation | TwoWinners)
+        Some(
+            Early
+                | LostDelayed
+                | DoubledDelayed
+                | DeliveredAfterCancellation
+                | TwoWinners
+                | Kind::StoredRepeat
+        )
     )
 }
 
 /// Returns the anomaly that a bug of queues, schemas, delays or conditions must cause.
 fn own_anomaly(bug: Bug) -> Option<Kind> {
     match bug {
-        Bug::QueueForgetsExpired => Some(Kind::Undelivered),
+        Bug::QueueForgetsExpired | Bug::RetentionSkipsSilentQueue => Some(Kind::Undelivered),
         Bug::QueueSettlesInMemory => Some(Kind::DeliveredAfterAcceptance),
         Bug::QueueForgetsLocks => Some(Kind::LockedTwice),
         Bug::QueueRetryFreesKey => Some(Kind::OutOfKeyOrder),
+        Bug::QueueForgetsTotals => Some(Kind::WrongTotal),
+        Bug::RedriveTrustsLetters => Some(Kind::DeliveredAfterAcceptance),
         Bug::SchemaIdReturns => Some(Kind::IdGivenTwice),
         Bug::DelayTrustsClock => Some(Kind::Early),
         Bug::DeliveryNotRepeated => Some(Kind::LostDelayed),
-        Bug::DeliveryWithNewEpoch => Some(Kind::DoubledDelayed),
+        Bug::DeliveryWithNewEpoch | Bug::RescheduleTooLate => Some(Kind::DoubledDelayed),
         Bug::CancelTooLate => Some(Kind::DeliveredAfterCancellation),
         Bug::ConditionIgnoresUncommitted => Some(Kind::TwoWinners),
+        Bug::MessageIdsForgotten => Some(Kind::StoredRepeat),
         _ => None,
     }
 }

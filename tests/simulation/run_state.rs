@@ -1,6 +1,6 @@
 //! State that all parts of a run share: the current phase, and the recorded history.
 
-use crate::checker::{Group, History, Lives, Partition, Process, Queues, Transactions, Value};
+use crate::checker::{Group, History, Lives, Partition, Process, Queues, Redrives, Transactions, Value};
 use crate::dice::Dice;
 use crate::{checker, determinism};
 use std::cell::{Cell, RefCell};
@@ -121,10 +121,14 @@ pub struct RunState {
     pub transactions: RefCell<Transactions>,
     /// The events of queues.
     pub queues: RefCell<Queues>,
+    /// The runs of jobs that are retried and redriven.
+    pub redrives: RefCell<Redrives>,
     /// The events of the schema registry.
     pub schemas: RefCell<checker::Schemas>,
     /// The events of delayed records and conditional writes.
     pub delays: RefCell<checker::Delays>,
+    /// The writes with message ids.
+    pub message_ids: RefCell<checker::MessageIds>,
     /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
     pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
@@ -156,8 +160,10 @@ impl RunState {
             lives: RefCell::default(),
             transactions: RefCell::default(),
             queues: RefCell::default(),
+            redrives: RefCell::default(),
             schemas: RefCell::default(),
             delays: RefCell::default(),
+            message_ids: RefCell::default(),
             side_topics,
             rights: RefCell::default(),
             sets_aside: Cell::new(false),
@@ -232,8 +238,10 @@ impl RunState {
         found.extend(self.lives.borrow().check(reading_on));
         found.extend(self.transactions.borrow().check());
         found.extend(self.queues.borrow().check());
+        found.extend(self.redrives.borrow().check());
         found.extend(self.schemas.borrow().check());
         found.extend(self.delays.borrow().check());
+        found.extend(self.message_ids.borrow().check());
         found.extend(self.rights.borrow().iter().cloned());
         found
     }

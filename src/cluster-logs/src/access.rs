@@ -43,6 +43,8 @@ pub trait Permissions: Any + Debug + Send + Sync {
     fn read_quota(&self) -> Option<u64>;
     /// See [`Access::charge_read_quota`].
     fn charge_read_quota(&self, bytes: usize);
+    /// See [`Access::charge_write_quota`].
+    fn charge_write_quota(&self, bytes: usize);
     /// See [`Access::is_over_read_quota`].
     fn is_over_read_quota(&self) -> bool;
     /// See [`Access::lost`].
@@ -191,6 +193,13 @@ impl Access {
     pub fn charge_read_quota(&self, bytes: usize) {
         if let Some(permissions) = self.permissions() {
             permissions.charge_read_quota(bytes);
+        }
+    }
+
+    /// Counts bytes that were written for the caller, although it has not sent them.
+    pub fn charge_write_quota(&self, bytes: usize) {
+        if let Some(permissions) = self.permissions() {
+            permissions.charge_write_quota(bytes);
         }
     }
 

@@ -93,8 +93,11 @@ impl dyn Coordinators {
             return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
         }
         // Records that were done or have died again since the first attempt would be delivered once more.
-        let repeat =
-            if matches!(step, Step::Reset(_) | Step::RetryDead(_)) { Repeat::Never } else { Repeat::Safe };
+        let repeat = if matches!(step, Step::Reset(_) | Step::RetryDead(_) | Step::DiscardDead(_)) {
+            Repeat::Never
+        } else {
+            Repeat::Safe
+        };
         let call = Call::Queue(internal::QueueCall {
             group_id: group.to_string(),
             earlier_attempts: 0,

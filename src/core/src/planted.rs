@@ -78,6 +78,12 @@ pub enum Bug {
     QueueForgetsLocks,
     /// A record that waits for its retry does not hold back the later records of its key.
     QueueRetryFreesKey,
+    /// Retention does not wait for a queue that has not told which records it needs.
+    RetentionSkipsSilentQueue,
+    /// The new owner of a queue counts the accepted records from 0.
+    QueueForgetsTotals,
+    /// A redrive writes the letter of a job that has ended since.
+    RedriveTrustsLetters,
     /// A new schema gets the id after the highest one that still exists.
     SchemaIdReturns,
     /// A record is due when this machine's clock says so.
@@ -88,13 +94,17 @@ pub enum Bug {
     DeliveryWithNewEpoch,
     /// A cancellation does not know which records are being delivered.
     CancelTooLate,
+    /// A rescheduling does not know which records are being delivered.
+    RescheduleTooLate,
     /// A conditional write ignores the records that are not committed yet.
     ConditionIgnoresUncommitted,
+    /// A new leader does not read the message ids that earlier leaders have stored.
+    MessageIdsForgotten,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 38] = [
+    pub const ALL: [Bug; 43] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -127,12 +137,17 @@ impl Bug {
         Bug::QueueSettlesInMemory,
         Bug::QueueForgetsLocks,
         Bug::QueueRetryFreesKey,
+        Bug::RetentionSkipsSilentQueue,
+        Bug::QueueForgetsTotals,
+        Bug::RedriveTrustsLetters,
         Bug::SchemaIdReturns,
         Bug::DelayTrustsClock,
         Bug::DeliveryNotRepeated,
         Bug::DeliveryWithNewEpoch,
         Bug::CancelTooLate,
+        Bug::RescheduleTooLate,
         Bug::ConditionIgnoresUncommitted,
+        Bug::MessageIdsForgotten,
     ];
 
     /// The name of the bug.
@@ -170,12 +185,17 @@ impl Bug {
             Bug::QueueSettlesInMemory => "queue-settles-in-memory",
             Bug::QueueForgetsLocks => "queue-forgets-locks",
             Bug::QueueRetryFreesKey => "queue-retry-frees-key",
+            Bug::RetentionSkipsSilentQueue => "retention-skips-silent-queue",
+            Bug::QueueForgetsTotals => "queue-forgets-totals",
+            Bug::RedriveTrustsLetters => "redrive-trusts-letters",
             Bug::SchemaIdReturns => "schema-id-returns",
             Bug::DelayTrustsClock => "delay-trusts-clock",
             Bug::DeliveryNotRepeated => "delivery-not-repeated",
             Bug::DeliveryWithNewEpoch => "delivery-with-new-epoch",
             Bug::CancelTooLate => "cancel-too-late",
+            Bug::RescheduleTooLate => "reschedule-too-late",
             Bug::ConditionIgnoresUncommitted => "condition-ignores-uncommitted",
+            Bug::MessageIdsForgotten => "message-ids-forgotten",
         }
     }
 

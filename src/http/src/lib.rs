@@ -9,11 +9,13 @@ mod assets;
 mod body;
 mod cookie;
 mod credential;
+mod dead_jobs;
 mod delays;
 mod error;
 mod groups;
 mod guard;
 mod input;
+mod message_ids;
 mod query;
 mod queues;
 mod read;
@@ -137,9 +139,12 @@ impl Front {
                 write::write(upstream, name, options, &self.bodies, &head, body).await
             }
             (["topics", name, "delayed"], &Method::GET) => delays::list(upstream, name, query).await,
+            (["topics", name, "delayed"], &Method::PATCH) => delays::reschedule(upstream, name, query).await,
             (["topics", name, "delayed"], &Method::DELETE) => delays::cancel(upstream, name, query).await,
             (["groups"], &Method::GET) => groups::list(upstream, query).await,
             (["groups", id], &Method::GET) => groups::describe(upstream, id, query).await,
+            (["queues"], &Method::GET) => queues::list(upstream, query).await,
+            (["queues"], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["queues", id], &Method::GET) => queues::describe(upstream, id, query).await,
             (["queues", id], &Method::PATCH) => {
                 queues::configure(upstream, id, query, &body::read_small(&head, body).await?).await
@@ -150,8 +155,21 @@ impl Front {
             (["queues", id, "settle"], &Method::POST) => {
                 queues::settle(upstream, id, query, &body::read_small(&head, body).await?).await
             }
+            (["queues", id, "dead"], &Method::GET) => dead_jobs::list(upstream, id, query).await,
+            (["queues", id, "retry"], &Method::POST) => {
+                dead_jobs::retry(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
+            (["queues", id, "redrive"], &Method::POST) => {
+                dead_jobs::redrive(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
+            (["queues", id, "discard"], &Method::POST) => {
+                dead_jobs::discard(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
+            (["queues", _, "dead"], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["queues", _], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH")),
-            (["queues", _, "receive" | "settle"], _) => Err(HttpError::wrong_method("POST")),
+            (["queues", _, "receive" | "settle" | "retry" | "redrive" | "discard"], _) => {
+                Err(HttpError::wrong_method("POST"))
+            }
             (["session"], _) if !caller.may_use_cookie() => {
                 Err(guard::other_site("only the console can log in"))
             }
@@ -162,12 +180,12 @@ impl Front {
             (["topics"] | ["groups"] | ["groups", _], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["topics", _], _) => Err(HttpError::wrong_method("GET, HEAD, PUT, DELETE")),
             (["topics", _, "records"], _) => Err(HttpError::wrong_method("GET, HEAD, POST")),
-            (["topics", _, "delayed"], _) => Err(HttpError::wrong_method("GET, HEAD, DELETE")),
+            (["topics", _, "delayed"], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH, DELETE")),
             (["session"], _) => Err(HttpError::wrong_method("POST, DELETE")),
             _ => Err(HttpError::refused(
                 StatusCode::NOT_FOUND,
                 format!("the path {} does not exist", head.uri.path()),
-                "use /topics, /topics/NAME/records, /groups or /queues/ID; /openapi.json describes them. Schemas are at /subjects. If a proxy \
+                "use /topics, /topics/NAME/records, /groups or /queues; /openapi.json describes them. Schemas are at /subjects. If a proxy \
                  passes its own path on, name that with --http-path-prefix. gRPC has the port of --listen",
             )),
         }
@@ -230,6 +248,14 @@ fn json_response(status: StatusCode, value: &serde_json::Value) -> Response<Body
     response
 }
 
+/// A successful response. If there are warnings, the object gets them as the field `warning`.
+fn response_with_warnings(mut object: serde_json::Value, warnings: &[String]) -> Response<Body> {
+    if !warnings.is_empty() {
+        object["warning"] = warnings.join(". ").into();
+    }
+    json_response(StatusCode::OK, &object)
+}
+
 /// Parses the query and the body of a write, which also stands for its headers. For the fuzz target.
 pub fn check_write(query: &str, body: &[u8]) -> bool {
     let mut headers = http::HeaderMap::new();
@@ -240,6 +266,7 @@ pub fn check_write(query: &str, body: &[u8]) -> bool {
     }
     Cookie::of("").token(&headers);
     let _ = write::Options::parse(Query::parse(query), &headers);
+    let _ = dead_jobs::parse_after(query);
     let _ = queues::settlements(Query::parse(query), body);
     let _ = read::Options::parse("t", Query::parse(query), &headers);
     let options = write::Options::parse(Query::parse(query), &http::HeaderMap::new());

@@ -1,9 +1,11 @@
 //! Records as JSON lines. Bytes are a string if they are UTF-8, and `{"base64": …}` otherwise.
 #![forbid(unsafe_code)]
 
+mod dead;
 mod parse;
 mod print;
 pub mod walk;
 
+pub use dead::{dead_range_json, dead_record_json, redrive_json, retry_json};
 pub use parse::{Exported, is_export, is_record, parse};
 pub use print::{bytes_json, decoded_line, delayed_json, delays_json, fields_json, record_json};

@@ -114,6 +114,8 @@ async fn no_protocol_gives_data_to_a_caller_over_its_quota_until_that_is_raised(
         "ConsumerService/Search",
         "QueueService/Receive",
         "QueueService/ListDeadRecords",
+        "QueueService/GetDeadRecord",
+        "QueueService/RedriveDeadLetters",
         "DelayService/ListDelayedRecords",
         "SchemaService/RegisterSchema",
         "SchemaService/FindSchema",

@@ -83,13 +83,13 @@ fn the_exit_status_settles_and_dead_records_can_be_sent_back() {
     .input("forged\n")
     .run()
     .ok();
-    for records in [2, 0] {
+    for records in [1, 0] {
         assert_eq!(
             json_of(dev.cli(&["queue", "retry", "q", "--from-dead-letter-topic"]))["records"],
             records
         );
     }
-    await_counts(&dev, [2, 0, 0, 1]);
+    await_counts(&dev, [1, 0, 0, 0]);
 }
 
 #[test]

@@ -10,5 +10,19 @@ pub fn follow_the_level(cluster: &Cluster, level: u64, topic: &str) {
         worked.refused(&["thalweg cluster features upgrade"]);
     } else {
         assert_eq!(worked.ok().text().lines().count(), 3);
+        redrive_one_job(cluster);
     }
+}
+
+/// Lets one job die, and checks that a redrive sends back only this one, whatever earlier calls have sent.
+fn redrive_one_job(cluster: &Cluster) {
+    for topic in ["redriven", "letters"] {
+        cluster.cli(&["topic", "create", topic, "--partitions", "1", "--if-not-exists"]).run().ok();
+    }
+    cluster.cli(&["queue", "configure", "redriving", "--dead-letter-topic", "letters"]).run().ok();
+    cluster.cli(&["produce", "redriven"]).input("job\n").run().ok();
+    let work = || cluster.cli(&["queue", "work", "redriving", "redriven", "--until-end"]);
+    work().args(["--", "sh", "-c", "exit 65"]).run().ok();
+    cluster.cli(&["queue", "retry", "redriving", "--from-dead-letter-topic"]).run().ok();
+    assert_eq!(work().run().ok().text(), "job\n");
 }

@@ -15,7 +15,7 @@ pub use store::Health;
 use crate::dice::Dice;
 use crate::plan::{Plan, Profile};
 use crate::run_state::{Phase, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLEAN};
-use crate::workload::{self, conditions::COUNTER, delays::LATER, read::View};
+use crate::workload::{self, conditions::COUNTER, delays::LATER, message_ids::ONCE, read::View};
 use controller::ControllerNode;
 use coordinator::CoordinatorNode;
 use std::collections::BTreeMap;
@@ -247,10 +247,17 @@ impl Cluster {
             let image = running.metadata.snapshot();
             let is_in_sync =
                 |topic: &TopicImage| topic.partitions.iter().all(|one| one.isr.len() == one.replicas.len());
-            let others =
-                [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC, DELAYED_TOPIC, LATER.name, COUNTER.name]
-                    .into_iter()
-                    .filter_map(|topic| image.topic(topic));
+            let others = [
+                OFFSETS_TOPIC,
+                TRANSACTIONS_TOPIC,
+                SCHEMAS_TOPIC,
+                DELAYED_TOPIC,
+                LATER.name,
+                COUNTER.name,
+                ONCE.name,
+            ]
+            .into_iter()
+            .filter_map(|topic| image.topic(topic));
             self.topics.iter().all(|topic| image.topic(topic.name).is_some_and(|topic| is_in_sync(topic)))
                 && others.into_iter().all(|topic| is_in_sync(topic))
         })
@@ -322,12 +329,14 @@ impl Work {
             workload::create_topics(&run_state, &bootstrap, brokers, transactions).await;
             if queues {
                 workload::queue::create(&run_state, &bootstrap, extras).await;
+                workload::redrives::start(&run_state, &bootstrap).await;
             }
             if schemas {
                 workload::schemas::create(&run_state, &bootstrap).await;
             }
             if delays {
                 workload::delays::create(&run_state, &bootstrap, brokers).await;
+                workload::message_ids::create(&run_state, &bootstrap, brokers).await;
             }
             run_state.enter(Phase::Faults);
         }
@@ -343,6 +352,7 @@ impl Work {
         }
         let mut others = Vec::new();
         if delays {
+            others.extend(workload::message_ids::start(&run_state, &bootstrap, transactions, index));
             others.extend(workload::delays::start(
                 &run_state,
                 &bootstrap,
@@ -425,6 +435,7 @@ impl Work {
             }
             if delays {
                 workload::delays::drain(&run_state, &bootstrap).await;
+                workload::message_ids::drain(&run_state, &bootstrap).await;
             }
             run_state.enter(Phase::Settle);
             if groups {
@@ -432,6 +443,7 @@ impl Work {
             }
             if queues {
                 workload::queue::settle(&run_state, &bootstrap, extras).await;
+                workload::redrives::settle(&run_state, &bootstrap).await;
             }
             run_state.enter(Phase::Done);
         }

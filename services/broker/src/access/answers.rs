@@ -39,6 +39,8 @@ complete! {
     DescribeCallerResponse, SetQuotaResponse, ListQuotasResponse, CreateUserResponse, ListUsersResponse,
     SetPasswordResponse, DeleteUserResponse, LogoutResponse, DescribeUsageResponse, SettleResponse,
     ConfigureQueueResponse, RetryDeadRecordsResponse, ListDelayedRecordsResponse, CancelDelayedRecordsResponse,
+    RescheduleDelayedRecordsResponse,
+    RedriveDeadLettersResponse, GetDeadRecordResponse, DiscardDeadRecordsResponse,
     // The operation leaves out what the caller may not see: that changes the pages, or depends on the request.
     MetadataResponse,
     ListTopicsResponse,
@@ -161,7 +163,12 @@ impl FilteredAnswer for v1::DescribeGroupsResponse {
 
 impl FilteredAnswer for v1::DescribeQueueResponse {
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        let all = self.partitions.len();
         self.partitions.retain(|partition| may_describe(access, &partition.topic));
+        if self.partitions.len() < all {
+            // The whole backlog would tell of hidden topics, and a part of it would mislead an autoscaler.
+            self.backlog = None;
+        }
         self.workers.iter_mut().for_each(|worker| worker.topics.retain(|topic| may_describe(access, topic)));
         Ok(())
     }

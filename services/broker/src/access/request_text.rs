@@ -69,6 +69,9 @@ fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
     } else if let Some(v1::CreateTopicsResponse { results, .. }) = answer.downcast_ref() {
         let created = results.iter().filter(|result| result.error.is_none());
         write!(text, "topics {:?}", Vec::from_iter(created.map(|result| &result.name)))
+    } else if let Some(v1::RedriveDeadLettersResponse { records, refused, .. }) = answer.downcast_ref() {
+        // The reasons of refusals can quote records.
+        write!(text, "letters written: {records}, refused: {}", refused.len())
     } else if let Some(v1::RemoveAccessRulesResponse { removed }) = answer.downcast_ref() {
         write_rules(text, removed)
     } else {
@@ -85,6 +88,7 @@ fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
             as_debug::<v1::DeleteOffsetsResponse>,
             as_debug::<v1::ResetOffsetsResponse>,
             as_debug::<v1::RetryDeadRecordsResponse>,
+            as_debug::<v1::DiscardDeadRecordsResponse>,
             as_debug::<v1::CancelDelayedRecordsResponse>,
             as_debug::<v1::DeleteSchemaVersionsResponse>,
             as_debug::<v1::ConfigureSubjectResponse>,

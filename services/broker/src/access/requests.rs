@@ -9,7 +9,7 @@ use super::{Access, ClientAccess};
 use thalweg_core::access::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
-use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS, ScramChange};
+use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS, ScramChange, Verdict};
 use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{ClassicCall, QueueCall};
@@ -212,6 +212,9 @@ by_name! {
     SettleRequest, false, |self, access| worker(access, &self.group_id, self.settlements.iter().map(|one| &one.topic));
     ConfigureQueueRequest, !self.validate_only, |self, access| {
         access.check(AlterConfigs, Resource::group(&self.group_id))?;
+        if !self.topics.is_empty() {
+            worker(access, &self.group_id, &self.topics)?;
+        }
         let dead_letters = self.set.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty());
         dead_letters.map_or(Ok(()), |topic| access.check(Write, Resource::topic(topic)))
     };
@@ -226,10 +229,21 @@ by_name! {
         access.check(Describe, Resource::group(&self.group_id))?;
         access.check_topics(Read, Some(&self.topic).filter(|name| !name.is_empty()))
     };
+    GetDeadRecordRequest, false, |self, access| {
+        access.check(Describe, Resource::group(&self.group_id))?;
+        access.check(Read, Resource::topic(&self.topic))
+    };
+    // The operation checks the dead-letter topic, and the topic of each letter.
+    RedriveDeadLettersRequest, true, |self, access| {
+        redriver(access, &self.group_id)?;
+        access.check_topics(Write, Some(&self.topic).filter(|name| !name.is_empty()))
+    };
+    DiscardDeadRecordsRequest, true, |self, access| worker(access, &self.group_id, Some(&self.topic).filter(|name| !name.is_empty()));
     RetryDeadRecordsRequest, true, |self, access| worker(access, &self.group_id, Some(&self.topic).filter(|name| !name.is_empty()));
 
     DescribeDelaysRequest, false, |self, access| access.check_topics(Describe, Some(&self.topic).filter(|name| !name.is_empty()));
     ListDelayedRecordsRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
+    RescheduleDelayedRecordsRequest, false, |self, access| access.check(Write, Resource::topic(&self.topic));
     CancelDelayedRecordsRequest, self.all || self.undeliverable, |self, access| {
         access.check(if self.all || self.undeliverable { Delete } else { Write }, Resource::topic(&self.topic))
     };
@@ -329,6 +343,18 @@ impl CheckedRequest for QueueCall {
             _ => Err(ApiError::invalid("step", "it is not a step of a worker")),
         }
     }
+}
+
+/// Checks the right to redrive a queue. Until 0.10 it was a right on the group `NAME.retry`, which still counts.
+fn redriver(access: &Access, queue: &str) -> Result<(), ApiError> {
+    let helper = format!("{queue}.retry");
+    let has_only_older_right = access.verdict(Read, Resource::group(queue)) == Verdict::NoRule
+        && access.verdict(Read, Resource::group(&helper)) == Verdict::Allowed;
+    if has_only_older_right {
+        access.check(Describe, Resource::group(queue))?;
+        return access.check(Read, Resource::group(&helper));
+    }
+    access.check(Read, Resource::group(queue))
 }
 
 fn worker<'a>(

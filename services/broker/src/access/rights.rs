@@ -257,6 +257,12 @@ impl Permissions for Limited {
         }
     }
 
+    fn charge_write_quota(&self, bytes: usize) {
+        if let Some(throttle) = self.throttle() {
+            throttle.charge(Use::BytesIn, bytes);
+        }
+    }
+
     fn is_over_read_quota(&self) -> bool {
         self.throttle().is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
     }

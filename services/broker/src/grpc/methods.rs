@@ -12,11 +12,14 @@ pub(super) fn method_of(path: &str) -> Method {
 fn class_of(name: &str) -> Option<Method> {
     Some(match name {
         "Produce" => Method::Write,
-        "Fetch" | "Search" | "Receive" | "ListDeadRecords" | "ListDelayedRecords" => Method::Read,
+        "Fetch" | "Search" | "Receive" | "ListDeadRecords" | "GetDeadRecord" | "ListDelayedRecords" => {
+            Method::Read
+        }
         "GetSchema" | "GetSchemaVersion" | "ListSchemaVersions" => Method::Lookup,
         "RegisterSchema" | "FindSchema" | "CheckSchema" | "DecodeRecords" | "EncodeValues" => {
             Method::Exchange
         }
+        "RedriveDeadLetters" => Method::Exchange,
         "Poll" => Method::Poll,
         "Heartbeat" | "Settle" => Method::Heartbeat,
         "ProduceStream" => Method::Upload,
@@ -64,6 +67,8 @@ fn class_of(name: &str) -> Option<Method> {
         // ConsumerService
         "ListOffsets" => Method::Small,
         // DelayService
+        // It writes the records again.
+        "RescheduleDelayedRecords" => Method::Write,
         "DescribeDelays" | "CancelDelayedRecords" => Method::Small,
         // GroupService
         "Join" | "Leave" | "CommitOffsets" | "FetchOffsets" | "ListGroups" | "DescribeGroups"
@@ -73,7 +78,7 @@ fn class_of(name: &str) -> Option<Method> {
         // ProducerService
         "InitProducer" => Method::Small,
         // QueueService
-        "ConfigureQueue" | "DescribeQueue" | "RetryDeadRecords" => Method::Small,
+        "ConfigureQueue" | "DescribeQueue" | "RetryDeadRecords" | "DiscardDeadRecords" => Method::Small,
         // SchemaService
         "DeleteSchemaVersions" | "DescribeSubject" | "ConfigureSubject" | "DescribeRegistry" => Method::Small,
         // TransactionService

@@ -131,6 +131,7 @@ service!(impl DelayService {
         describe_delays(v1::DescribeDelaysRequest) -> v1::DescribeDelaysResponse;
         list_delayed_records(v1::ListDelayedRecordsRequest) -> v1::ListDelayedRecordsResponse;
         cancel_delayed_records(v1::CancelDelayedRecordsRequest) -> v1::CancelDelayedRecordsResponse;
+        reschedule_delayed_records(v1::RescheduleDelayedRecordsRequest) -> v1::RescheduleDelayedRecordsResponse;
     }
 });
 
@@ -263,6 +264,9 @@ service!(impl QueueService {
         describe_queue(v1::DescribeQueueRequest) -> v1::DescribeQueueResponse;
         list_dead_records(v1::ListDeadRecordsRequest) -> v1::ListDeadRecordsResponse;
         retry_dead_records(v1::RetryDeadRecordsRequest) -> v1::RetryDeadRecordsResponse;
+        redrive_dead_letters(v1::RedriveDeadLettersRequest) -> v1::RedriveDeadLettersResponse;
+        get_dead_record(v1::GetDeadRecordRequest) -> v1::GetDeadRecordResponse;
+        discard_dead_records(v1::DiscardDeadRecordsRequest) -> v1::DiscardDeadRecordsResponse;
     }
 
     type WorkStream = MessageStream<v1::WorkResponse>;

@@ -118,10 +118,14 @@ operations! {
     describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: Queues::describe_queue;
     list_dead_records(ListDeadRecordsRequest) -> ListDeadRecordsResponse, queues: Queues::list_dead_records;
     retry_dead_records(RetryDeadRecordsRequest) -> RetryDeadRecordsResponse, queues: Queues::retry_dead_records;
+    redrive_dead_letters(RedriveDeadLettersRequest) -> RedriveDeadLettersResponse, queues: Queues::redrive_dead_letters;
+    get_dead_record(GetDeadRecordRequest) -> GetDeadRecordResponse, queues: Queues::get_dead_record;
+    discard_dead_records(DiscardDeadRecordsRequest) -> DiscardDeadRecordsResponse, queues: Queues::discard_dead_records;
 
     describe_delays(DescribeDelaysRequest) -> DescribeDelaysResponse, delays: Delays::describe_delays;
     list_delayed_records(ListDelayedRecordsRequest) -> ListDelayedRecordsResponse, delays: Delays::list_delayed_records;
     cancel_delayed_records(CancelDelayedRecordsRequest) -> CancelDelayedRecordsResponse, delays: Delays::cancel_delayed_records;
+    reschedule_delayed_records(RescheduleDelayedRecordsRequest) -> RescheduleDelayedRecordsResponse, delays: Delays::reschedule_delayed_records;
 
     register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse, schemas: Schemas::register_schema;
     find_schema(FindSchemaRequest) -> FindSchemaResponse, schemas: Schemas::find_schema;

@@ -25,10 +25,11 @@ pub async fn run(global: &Global, args: QueueArgs) -> Result<(), CliError> {
         QueueCommand::List => describe::list(global, &admin).await,
         QueueCommand::Describe { queue } => describe::describe(global, &admin, &queue).await,
         QueueCommand::Configure(args) => configure(global, &admin, args).await,
-        QueueCommand::Dead { queue, topic } => {
-            thalweg_cli_records::list_dead(global, &admin, queue, topic).await
-        }
+        QueueCommand::Dead(selection) => thalweg_cli_records::list_dead(global, &admin, selection).await,
         QueueCommand::Retry(args) => thalweg_cli_records::retry_dead(global, &client, args).await,
+        QueueCommand::Discard(args) => thalweg_cli_records::discard_dead(global, &admin, args).await,
+        QueueCommand::Pause { queue } => set_paused(global, &admin, &queue, true).await,
+        QueueCommand::Resume { queue } => set_paused(global, &admin, &queue, false).await,
         QueueCommand::Reset(args) => offsets::reset(global, &admin, args, proto::GroupKind::Queue).await,
         QueueCommand::Delete { queues } => delete(global, &admin, &queues).await,
     }
@@ -37,6 +38,7 @@ pub async fn run(global: &Global, args: QueueArgs) -> Result<(), CliError> {
 async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Result<(), CliError> {
     let flags = [
         (settings::LOCK_DURATION, args.lock),
+        (settings::JOB_TIMEOUT, args.job_timeout),
         (settings::MAX_DELIVERIES, args.deliveries),
         (settings::FIRST_PAUSE, args.pause),
         (settings::LONGEST_PAUSE, args.max_pause),
@@ -54,12 +56,14 @@ async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Resul
     }
     // Without any setting, the command still creates the queue if the caller may do that.
     let is_change = !names.is_empty()
+        || !args.topics.is_empty()
         || permissions::may(admin, Operation::AlterConfigs, Resource::group(&args.queue)).await?;
     let all = match is_change {
-        true => admin.configure_queue(&args.queue, set, &args.unset).await,
+        true => admin.configure_queue_with_topics(&args.queue, set, &args.unset, &args.topics).await,
         false => admin.describe_queue_settings(&args.queue).await,
     };
     let all = all.map_err(|error| match error.code() {
+        Some(ErrorCode::UnknownTopic) if !args.topics.is_empty() => refused(error, None),
         Some(ErrorCode::UnknownTopic) => refused(error, args.dead_letter_topic.as_deref()),
         _ => queue_error(error, &args.queue),
     })?;
@@ -68,6 +72,17 @@ async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Resul
         OutputFormat::Json => {
             print_json(&json!({"queue": args.queue, "settings": describe::settings_json(&all)}))
         }
+    }
+}
+
+async fn set_paused(global: &Global, admin: &Admin, queue: &str, is_paused: bool) -> Result<(), CliError> {
+    permissions::require(admin, Operation::AlterConfigs, Resource::group(queue)).await?;
+    let changed = if is_paused { admin.pause_queue(queue).await } else { admin.resume_queue(queue).await };
+    changed.map_err(|error| queue_error(error, queue))?;
+    match global.output {
+        OutputFormat::Text if is_paused => print_line(&format!("paused queue {queue}")),
+        OutputFormat::Text => print_line(&format!("resumed queue {queue}")),
+        OutputFormat::Json => print_json(&json!({"queue": queue, "paused": is_paused})),
     }
 }
 

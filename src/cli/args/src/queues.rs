@@ -21,10 +21,18 @@ pub enum QueueCommand {
   thalweg queue work mailers mails                                print each record, and accept it
   thalweg queue work mailers mails --concurrency 8 -- ./send.sh   run a command for each record
 
-The command gets the record's value on its standard input, and these variables: QUEUE_TOPIC, QUEUE_PARTITION,
-QUEUE_OFFSET, QUEUE_DELIVERY (1 the first time), and QUEUE_KEY if the key is text of at most 4 KiB.
-Its exit status 0 accepts the record, and --reject-status makes it dead. After any other, the record is delivered again.
-The first Ctrl-C lets the running commands finish.")]
+The command gets the record's value on its standard input, and these variables:
+  QUEUE_TOPIC, QUEUE_PARTITION, QUEUE_OFFSET
+  QUEUE_DELIVERY             1 the first time
+  QUEUE_KEY                  if the key is text of at most 4 KiB
+  QUEUE_HEADERS              all headers as JSON, if that has at most 64 KiB
+  QUEUE_HEADER_CONTENT_TYPE  the last header content-type, if it is text; likewise for other headers
+  TRACEPARENT, TRACESTATE    the record's trace context
+
+Its exit status 0 accepts the record, and --reject-status makes it dead. After any other, the record is
+delivered again. The end of its error output becomes the reason of the failure.
+The first Ctrl-C or SIGTERM lets the running commands finish. A command and its children are killed if the
+worker ends earlier, the lock is lost, or the job times out.")]
     Work(WorkArgs),
     /// List the queues, with their records in each state
     #[command(visible_alias = "ls")]
@@ -41,21 +49,31 @@ The first Ctrl-C lets the running commands finish.")]
   thalweg queue configure accounts --order-by-key
   thalweg queue configure mailers --unset errors.deadletterqueue.topic.name")]
     Configure(ConfigureArgs),
-    /// List the dead records of a queue, with the reasons
-    Dead {
+    /// Stop the deliveries of a queue. Its workers stay connected, and finish their jobs
+    Pause {
         /// Name of the queue
         #[arg(value_name = "QUEUE")]
         queue: String,
-        /// Show only the records of this topic
-        #[arg(long, env = "THALWEG_QUEUE_TOPIC", value_name = "TOPIC")]
-        topic: Option<String>,
     },
+    /// Let a paused queue deliver again
+    Resume {
+        /// Name of the queue
+        #[arg(value_name = "QUEUE")]
+        queue: String,
+    },
+    /// List the dead records of a queue, with the reasons. With --offset, show one with its key, headers and value
+    Dead(DeadSelection),
     /// Send dead records back to the workers
     #[command(after_help = "Examples:
   thalweg queue retry mailers                               all that `thalweg queue dead` lists
   thalweg queue retry mailers --topic mails:0 --offset 42   one record
   thalweg queue retry mailers --from-dead-letter-topic      also those that their topic no longer has")]
     Retry(RetryArgs),
+    /// Give up dead records, so that no retry sends them back. They stay in their topics
+    #[command(after_help = "Examples:
+  thalweg queue discard mailers --topic mails:0 --offset 42   one record
+  thalweg queue discard mailers --all                         also those that only have their letter")]
+    Discard(DiscardArgs),
     /// Let a queue forget what it has done, and start again at other offsets. Without --execute, only show them
     #[command(after_help = "Examples:
   thalweg queue reset mailers --to-latest --execute     drop all records that wait
@@ -98,6 +116,15 @@ pub struct WorkArgs {
     /// Exit status with which the command rejects a record
     #[arg(long, env = "THALWEG_QUEUE_REJECT_STATUS", value_name = "N", default_value_t = 65, value_parser = clap::value_parser!(u8).range(1..))]
     pub reject_status: u8,
+    /// Let the command postpone a record for this time, at most 24h. Such a delivery does not count
+    #[arg(long, env = "THALWEG_QUEUE_SNOOZE", value_name = "TIME", value_parser = parse_duration)]
+    pub snooze: Option<Duration>,
+    /// Exit status with which the command postpones a record. Needs --snooze
+    #[arg(long, env = "THALWEG_QUEUE_SNOOZE_STATUS", value_name = "N", default_value_t = 75, value_parser = clap::value_parser!(u8).range(1..))]
+    pub snooze_status: u8,
+    /// Turn keys and values that name a schema into JSON. With a command, a job fails if its value does not decode
+    #[arg(long, env = "THALWEG_QUEUE_DECODE", value_parser = FalseyValueParser::new())]
+    pub decode: bool,
     /// The command to run for each record, with its arguments
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
@@ -109,9 +136,15 @@ pub struct ConfigureArgs {
     /// Name of the queue
     #[arg(value_name = "QUEUE")]
     pub queue: String,
+    /// Topic that the queue reads from now on, so that it has a backlog before its first worker. Can be repeated
+    #[arg(long = "topic", env = "THALWEG_QUEUE_ADD_TOPIC", value_name = "TOPIC")]
+    pub topics: Vec<String>,
     /// How long a delivered record is locked for its worker, from 1s to 12h [default in a new queue: 30s]
     #[arg(long, env = "THALWEG_QUEUE_LOCK", value_name = "TIME")]
     pub lock: Option<String>,
+    /// Time after which a delivery fails despite renewals, from 1s to 7d, or 0 for none [default in a new queue: 0]
+    #[arg(long, env = "THALWEG_QUEUE_JOB_TIMEOUT", value_name = "TIME")]
+    pub job_timeout: Option<String>,
     /// How often a record is delivered before it is dead, from 1 to 100 [default in a new queue: 5]
     #[arg(long, env = "THALWEG_QUEUE_DELIVERIES", value_name = "N")]
     pub deliveries: Option<String>,
@@ -143,9 +176,9 @@ pub struct ConfigureArgs {
     pub unset: Vec<String>,
 }
 
-/// Arguments of `queue retry`.
+/// The arguments that select dead records.
 #[derive(Debug, Args)]
-pub struct RetryArgs {
+pub struct DeadSelection {
     /// Name of the queue
     #[arg(value_name = "QUEUE")]
     pub queue: String,
@@ -155,8 +188,27 @@ pub struct RetryArgs {
     /// Only the record at this offset. Needs --topic with one partition
     #[arg(long, env = "THALWEG_QUEUE_OFFSET", value_name = "N", requires = "topic")]
     pub offset: Option<i64>,
-    /// Write the queue's dead letters to their topics again, where all groups read them. The queue QUEUE.retry remembers
-    /// which are written
-    #[arg(long, env = "THALWEG_QUEUE_FROM_DEAD_LETTER_TOPIC", value_parser = FalseyValueParser::new(), conflicts_with = "topic")]
+}
+
+/// Arguments of `queue discard`.
+#[derive(Debug, Args)]
+pub struct DiscardArgs {
+    #[command(flatten)]
+    pub selection: DeadSelection,
+    /// All dead records of the queue, or of --topic
+    #[arg(long, env = "THALWEG_QUEUE_DISCARD_ALL", value_parser = FalseyValueParser::new())]
+    pub all: bool,
+}
+
+/// Arguments of `queue retry`.
+#[derive(Debug, Args)]
+pub struct RetryArgs {
+    #[command(flatten)]
+    pub selection: DeadSelection,
+    /// Redrive: write the letters of the records that are still dead to their topics again, where all groups read them
+    #[arg(long, env = "THALWEG_QUEUE_FROM_DEAD_LETTER_TOPIC", value_parser = FalseyValueParser::new())]
     pub from_dead_letter_topic: bool,
+    /// Also write letters whose records the queue does not remember. Their jobs may be done already
+    #[arg(long, env = "THALWEG_QUEUE_INCLUDE_UNKNOWN", value_parser = FalseyValueParser::new(), requires = "from_dead_letter_topic")]
+    pub include_unknown: bool,
 }

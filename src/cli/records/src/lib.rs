@@ -12,9 +12,10 @@ mod queue;
 mod stalls;
 
 pub use log::run as log;
+pub use queue::work::supervisor::supervise_if_asked;
 
 use thalweg_cli_args::bench::BenchArgs;
-use thalweg_cli_args::queues::{RetryArgs, WorkArgs};
+use thalweg_cli_args::queues::{DeadSelection, DiscardArgs, RetryArgs, WorkArgs};
 use thalweg_cli_args::records::{ConsumeArgs, CopyArgs, ProduceArgs};
 use thalweg_cli_common::CommandFuture;
 use thalweg_cli_common::global::Global;
@@ -46,16 +47,16 @@ pub fn work<'a>(global: &'a Global, client: &'a Client, args: WorkArgs) -> Comma
 }
 
 /// Runs `thalweg queue dead`.
-pub fn list_dead<'a>(
-    global: &'a Global,
-    admin: &'a Admin,
-    queue: String,
-    topic: Option<String>,
-) -> CommandFuture<'a> {
-    Box::pin(queue::dead::list(global, admin, queue, topic))
+pub fn list_dead<'a>(global: &'a Global, admin: &'a Admin, selection: DeadSelection) -> CommandFuture<'a> {
+    Box::pin(queue::dead::list(global, admin, selection))
 }
 
 /// Runs `thalweg queue retry`.
 pub fn retry_dead<'a>(global: &'a Global, client: &'a Client, args: RetryArgs) -> CommandFuture<'a> {
     Box::pin(queue::dead::retry(global, client, args))
+}
+
+/// Runs `thalweg queue discard`.
+pub fn discard_dead<'a>(global: &'a Global, admin: &'a Admin, args: DiscardArgs) -> CommandFuture<'a> {
+    Box::pin(queue::dead::discard(global, admin, args))
 }

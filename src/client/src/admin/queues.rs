@@ -7,6 +7,8 @@ use crate::proto::group_service_client::GroupServiceClient;
 use crate::proto::queue_service_client::QueueServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, proto};
+use thalweg_core::queue::settings::ORDER_BY_KEY;
+use thalweg_core::units::bare_number_warning;
 
 fn queues(channel: Traced) -> QueueServiceClient<Traced> {
     QueueServiceClient::new(channel).max_decoding_message_size(MAX_CONTROL_MESSAGE)
@@ -16,9 +18,19 @@ impl Admin {
     /// Lists the queues, sorted by id. `missing_shards` names the partitions of `__consumer_offsets` whose queues are
     /// missing.
     pub async fn list_queues(&self) -> Result<proto::ListGroupsResponse, ClientError> {
+        self.list_queues_of("", true).await
+    }
+
+    /// Lists the queues that read a topic, or with an empty name all queues.
+    async fn list_queues_of(
+        &self,
+        topic: &str,
+        allow_partial: bool,
+    ) -> Result<proto::ListGroupsResponse, ClientError> {
         let request = &proto::ListGroupsRequest {
             kinds: vec![proto::GroupKind::Queue.into()],
-            allow_partial: true,
+            topic: topic.to_owned(),
+            allow_partial,
             ..Default::default()
         };
         let groups =
@@ -47,18 +59,49 @@ impl Admin {
         set: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
         unset: &[String],
     ) -> Result<Vec<proto::QueueSetting>, ClientError> {
-        let set = set.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        self.configure_queue_with_topics(id, set, unset, &[]).await
+    }
+
+    /// Like [`Admin::configure_queue`], and lets the queue read these topics too. It then has a backlog
+    /// before its first worker connects.
+    pub async fn configure_queue_with_topics(
+        &self,
+        id: &str,
+        set: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        unset: &[String],
+        topics: &[String],
+    ) -> Result<Vec<proto::QueueSetting>, ClientError> {
         let request = &proto::ConfigureQueueRequest {
             group_id: id.to_owned(),
-            set,
+            set: set.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
             unset: unset.to_vec(),
             validate_only: false,
+            topics: topics.to_vec(),
         };
-        Ok(self
-            .client
-            .call(|channel| async move { queues(channel).configure_queue(request.clone()).await })
-            .await?
-            .settings)
+        let durations = request.set.iter().filter(|(name, _)| name.ends_with(".ms"));
+        for warning in durations.filter_map(|(name, value)| bare_number_warning(name, value)) {
+            tracing::warn!(queue = id, "{warning}");
+        }
+        let configure = |channel| async move { queues(channel).configure_queue(request.clone()).await };
+        let response = self.client.call(configure).await?;
+        if response.topics != topics {
+            let message = "the queue is configured, but the broker is too old to add its topics; upgrade it";
+            return Err(thalweg_proto::ApiError::new(thalweg_core::ErrorCode::Unsupported, message).into());
+        }
+        Ok(response.settings)
+    }
+
+    /// The queues that read a topic with order by key, as far as the caller may describe them. New partitions
+    /// break that order for the records that are not done yet.
+    pub async fn ordered_queues(&self, topic: &str) -> Result<Vec<String>, ClientError> {
+        let mut ordered = Vec::new();
+        for queue in self.list_queues_of(topic, false).await?.groups {
+            let settings = self.describe_queue_settings(&queue.group_id).await?;
+            if settings.iter().any(|setting| setting.name == ORDER_BY_KEY && setting.value == "true") {
+                ordered.push(queue.group_id);
+            }
+        }
+        Ok(ordered)
     }
 
     /// Lists one page of the dead records that a queue remembers.
@@ -71,15 +114,61 @@ impl Admin {
             .await
     }
 
-    /// Lets dead records be delivered again. Returns their number.
+    /// Returns one listed dead record with its content. Fails with `OFFSET_OUT_OF_RANGE` if it is not listed.
+    pub async fn dead_record(
+        &self,
+        request: &proto::GetDeadRecordRequest,
+    ) -> Result<proto::GetDeadRecordResponse, ClientError> {
+        self.client
+            .call(|channel| async move { queues(channel).get_dead_record(request.clone()).await })
+            .await
+    }
+
+    /// Lets the listed dead records be delivered again, to this queue only. Returns their number.
     pub async fn retry_dead_records(
         &self,
         request: &proto::RetryDeadRecordsRequest,
     ) -> Result<i64, ClientError> {
-        Ok(self
-            .client
+        Ok(self.retry_dead_records_in_detail(request).await?.records)
+    }
+
+    /// Like [`retry_dead_records`](Self::retry_dead_records), and also tells how many dead records only
+    /// [`redrive_dead_letters`](Self::redrive_dead_letters) can send back.
+    pub async fn retry_dead_records_in_detail(
+        &self,
+        request: &proto::RetryDeadRecordsRequest,
+    ) -> Result<proto::RetryDeadRecordsResponse, ClientError> {
+        self.client
             .call(|channel| async move { queues(channel).retry_dead_records(request.clone()).await })
-            .await?
-            .records)
+            .await
+    }
+
+    /// Writes the letters of records that are still dead to their topics again, where all groups read them.
+    /// Returns the sum of all steps, with the refused letters. After an error, call it again for the rest.
+    pub async fn redrive_dead_letters(
+        &self,
+        request: &proto::RedriveDeadLettersRequest,
+    ) -> Result<proto::RedriveDeadLettersResponse, ClientError> {
+        let mut next = request.clone();
+        let mut total = proto::RedriveDeadLettersResponse::default();
+        loop {
+            let request = &next;
+            let redrive =
+                |channel| async move { queues(channel).redrive_dead_letters(request.clone()).await };
+            let step = self.client.call(redrive).await?;
+            next.resume = total.add_step(step);
+            if next.resume.is_none() {
+                return Ok(total);
+            }
+        }
+    }
+
+    /// Gives up dead records, so that no retry or redrive delivers them. Returns their number.
+    pub async fn discard_dead_records(
+        &self,
+        request: &proto::DiscardDeadRecordsRequest,
+    ) -> Result<i64, ClientError> {
+        let discard = |channel| async move { queues(channel).discard_dead_records(request.clone()).await };
+        Ok(self.client.call_once(discard).await?.records)
     }
 }

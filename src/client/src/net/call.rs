@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_core::backoff::Backoff;
 use thalweg_core::{ErrorCode, Retriable};
@@ -63,6 +64,33 @@ impl Client {
         let result =
             self.call_each(limit, Duration::MAX, &mut maybe_applied, boxed(call)).await.map(downcast);
         (result, maybe_applied)
+    }
+
+    /// Like [`call`](Self::call), for a change that must not be made twice. Fails with `REQUEST_TIMED_OUT`
+    /// after an attempt whose outcome is not known.
+    pub(crate) async fn call_once<T, F, Fut>(&self, call: F) -> Result<T, ClientError>
+    where
+        T: Send + 'static,
+        F: Fn(Traced) -> Fut + Send + Sync,
+        Fut: Future<Output = Result<Response<T>, Status>> + Send,
+    {
+        let maybe_applied = &AtomicBool::new(false);
+        let call = &call;
+        let attempt = |channel| async move {
+            if maybe_applied.swap(true, Ordering::Relaxed) {
+                return Ok(Response::new(None));
+            }
+            let outcome = call(channel).await;
+            if let Err(status) = &outcome {
+                let has_timed_out =
+                    ApiError::from_status(status).map(|error| error.code == ErrorCode::RequestTimedOut);
+                maybe_applied.store(has_timed_out.unwrap_or(!was_not_sent(status)), Ordering::Relaxed);
+            }
+            outcome.map(|response| response.map(Some))
+        };
+        let message =
+            "the answer was lost, so the change may have been made; check that before you repeat it";
+        self.call(attempt).await?.ok_or_else(|| ApiError::new(ErrorCode::RequestTimedOut, message).into())
     }
 
     /// Like [`call`](Self::call), for requests that any broker answers from memory. A broker that does not

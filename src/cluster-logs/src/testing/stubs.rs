@@ -77,6 +77,8 @@ impl Permissions for Denied {
 
     fn charge_read_quota(&self, _: usize) {}
 
+    fn charge_write_quota(&self, _: usize) {}
+
     fn is_over_read_quota(&self) -> bool {
         false
     }

@@ -90,6 +90,26 @@ pub const SHARD_LOSS_LEVEL: u16 = 19;
 /// The first feature level at which groups wait for their offsets from the object store.
 pub const AWAITED_OFFSETS_LEVEL: u16 = 19;
 
+/// The first feature level at which leaders deduplicate records by their message ids.
+pub const MESSAGE_IDS_LEVEL: u16 = 19;
+
+/// The first feature level at which queues can be paused, have a job timeout and snoozes, and store their
+/// totals and the ids of earlier locks.
+pub const JOB_CONTROL_LEVEL: u16 = 19;
+
+/// The first feature level at which queues store what has become of their dead letters.
+pub const REDRIVE_LEVEL: u16 = 19;
+
+/// The first feature level at which delayed records can be rescheduled, and at which the delay headers work
+/// outside of Kafka's protocol.
+pub const RESCHEDULE_LEVEL: u16 = 19;
+
+/// The first feature level at which retention can wait for queues.
+pub const HELD_RETENTION_LEVEL: u16 = 19;
+
+/// The first feature level at which ConfigureQueue can add topics to a queue.
+pub const QUEUE_TOPICS_LEVEL: u16 = 19;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -111,7 +131,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "the schema registry, and access rules for its subjects",
     "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
     "records can be delayed, and a write can expect an offset",
-    "a credential stores who has issued it; groups wait for their saved offsets; deleted topics can be undeleted; a lost schema registry is restored",
+    "a credential stores who has issued it; message ids; groups wait for their saved offsets; deleted topics can be undeleted; retention can wait for queues; a lost schema registry is restored; delayed records can be rescheduled; dead jobs can be redriven and discarded; queues have pauses, snoozes, job timeouts and totals",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

@@ -14,9 +14,7 @@ use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
 use thalweg_core::queue::{MAX_RECORDS, MAX_TOPICS, MAX_WAIT};
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::internal::v1::queue_call::Step;
-use thalweg_proto::internal::v1::{
-    LeaveQueue, LockHolder, LockRecords, QueueCall, QueueReply, SettleRecords,
-};
+use thalweg_proto::internal::v1::{LeaveQueue, LockHolder, LockRecords, QueueCall, QueueReply};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 
@@ -73,10 +71,12 @@ impl Queues {
                 let may_be_missing = caller.protocol == Protocol::Kafka;
                 check::dead_letter_topic(&self.context, topic.trim(), may_be_missing)?;
             }
+            check::added_topics(&self.context, &request.topics)?;
+            let topics = request.topics.clone();
             let group = request.group_id.clone();
             let (reply, _) = self.ask(caller, &group, Step::Configure(request)).await?;
             let description = reply.description.ok_or_else(unexpected_reply)?;
-            Ok(v1::ConfigureQueueResponse { settings: description.settings })
+            Ok(v1::ConfigureQueueResponse { settings: description.settings, topics })
         })
     }
 
@@ -94,44 +94,8 @@ impl Queues {
                 description.workers.clear();
                 description.partitions.clear();
             }
+            description.backlog = v1::QueuePartition::backlog(&description.partitions);
             Ok((description, charge))
-        })
-    }
-
-    /// Serves ListDeadRecords. Keep the charge as long as the response.
-    pub fn list_dead_records<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::ListDeadRecordsRequest,
-    ) -> CallFuture<'a, (v1::ListDeadRecordsResponse, Charge)> {
-        Box::pin(async move {
-            if let Some(page_size) = request.page_size {
-                check::number(page_size, 1..=MAX_RECORDS, "page_size")?;
-            }
-            check::selection(&self.context, &request.topic, None)?;
-            let group = request.group_id.clone();
-            let (reply, charge) = self.ask(caller, &group, Step::ListDead(request)).await?;
-            Ok((reply.dead.ok_or_else(unexpected_reply)?, charge))
-        })
-    }
-
-    /// Serves RetryDeadRecords.
-    pub fn retry_dead_records<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::RetryDeadRecordsRequest,
-    ) -> CallFuture<'a, v1::RetryDeadRecordsResponse> {
-        Box::pin(async move {
-            let lacks_topic = request.partition.is_some() && request.topic.is_empty();
-            let lacks_partition = request.offset.is_some() && request.partition.is_none();
-            if lacks_topic || lacks_partition {
-                let message = "an offset needs its partition, and a partition its topic";
-                return Err(ApiError::invalid("partition", message));
-            }
-            check::selection(&self.context, &request.topic, request.partition)?;
-            let group = request.group_id.clone();
-            let (reply, _) = self.ask(caller, &group, Step::RetryDead(request)).await?;
-            Ok(v1::RetryDeadRecordsResponse { records: reply.retried })
         })
     }
 
@@ -174,21 +138,13 @@ impl Queues {
         Some(LeaveGuard::new(self, &group, leave))
     }
 
-    /// Checks settlements, and sends them to the coordinator. Returns those that have failed.
-    pub(crate) async fn settle_all(
+    /// Checks a group id, and sends a step to the group's coordinator.
+    pub(crate) async fn ask(
         &self,
         caller: &Caller,
         group: &str,
-        mut settlements: Vec<v1::Settlement>,
-    ) -> Result<Vec<v1::SettleFailure>, ApiError> {
-        check::settlements(&mut settlements)?;
-        let step = Step::Settle(SettleRecords { settlements, ..Default::default() });
-        let (reply, _) = self.ask(caller, group, step).await?;
-        Ok(reply.failures)
-    }
-
-    /// Checks a group id, and sends a step to the group's coordinator.
-    async fn ask(&self, caller: &Caller, group: &str, step: Step) -> Result<(QueueReply, Charge), ApiError> {
+        step: Step,
+    ) -> Result<(QueueReply, Charge), ApiError> {
         let ids = if matches!(step, Step::Configure(_)) {
             Ids::of(&self.context, caller)
         } else {

@@ -3,19 +3,18 @@
 //! One call writes one batch to one partition. So the retry of a failed copy creates no duplicates, unless
 //! the batch was written and the response got lost.
 
+use crate::letter::{Origin, batch_of, remove_instructions, without_value};
 use crate::read::{Format, read};
 use crate::{Queues, check};
-use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use thalweg_cluster_logs::api::topic_settings;
 use thalweg_cluster_logs::decode::weight;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
 use thalweg_cluster_logs::{BrokerContext, CallFuture};
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp};
+use thalweg_core::batch::HEADER_LEN;
 use thalweg_core::compression::Compression;
-use thalweg_core::queue::DEAD_LETTER_HEADER;
-use thalweg_core::{Offset, PartitionId, Timestamp};
+use thalweg_core::{Offset, PartitionId};
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::internal::v1::{
     CopyDeadLettersRequest, CopyDeadLettersResponse, LockedRange, LockedRecords, QueuedPartition,
@@ -31,8 +30,6 @@ const MAX_BYTES: usize = 1 << 20;
 const ESTIMATED_RECORD_BYTES: u64 = 1 << 10;
 /// A batch needs at most this many bytes more for a record than [`weight`] counts.
 const RECORD_SLACK: usize = 12;
-/// The number of headers that tell where a letter comes from.
-const ORIGIN_HEADERS: usize = 6;
 
 impl Queues {
     /// Serves CopyDeadLetters. The response has the offset at which the next call continues.
@@ -53,7 +50,7 @@ async fn copy(
     let context = &queues.context;
     let topic = &request.dead_letter_topic;
     let settings = topic_settings(&context.metadata, topic).ok_or_else(|| unknown_topic(topic))?;
-    let partition_count = context.metadata.partition_count(topic).ok_or_else(|| unknown_topic(topic))?;
+    let target = context.metadata.image().topic(topic).cloned().ok_or_else(|| unknown_topic(topic))?;
     // The topic may have changed since the queue was configured.
     check::dead_letter_topic(context, topic, false)?;
     let max_letter_bytes = settings.max_message_bytes.saturating_sub(HEADER_LEN);
@@ -71,7 +68,9 @@ async fn copy(
     let mut bytes = 0;
     let mut next_offset = Offset::ZERO;
     for (offset, record) in by_offset(source.records, &source.deleted) {
-        let letter = letter(record, origin_headers(&request, &source.partition, offset));
+        let origin = origin_of(&request, &source.partition, offset);
+        let mut letter = record.map_or_else(|| origin.empty_letter(), |record| origin.letter(record));
+        remove_instructions(&mut letter, &target.config);
         bytes += size(&letter);
         if bytes > max_bytes && !letters.is_empty() {
             break;
@@ -86,12 +85,13 @@ async fn copy(
     let records = if size(&letters[0]) > max_letter_bytes {
         // The leader would convert the batch to its topic's codec.
         let codec = settings.compression.unwrap_or(Compression::Zstd);
-        shrink(context, letters.remove(0), codec, settings.max_message_bytes)
+        let origin = origin_of(&request, &source.partition, Offset(next_offset.get() - 1));
+        shrink(context, letters.remove(0), &origin, codec, settings.max_message_bytes)
     } else {
         NewRecords::Plain(letters)
     };
 
-    let index = source.partition.partition.rem_euclid(partition_count.max(1).cast_signed());
+    let index = source.partition.partition.rem_euclid(target.partitions.len().max(1) as i32);
     let partition = PartitionRef::named(topic.as_str(), PartitionId(index));
     queues.logs.append(AppendRequest { partition, records, deadline }).await?;
     Ok(CopyDeadLettersResponse { next_offset: next_offset.get() })
@@ -136,85 +136,46 @@ fn size(letter: &v1::Record) -> usize {
     weight(letter) + RECORD_SLACK
 }
 
-fn header(name: &str, value: &str) -> v1::Header {
-    let key = format!("{DEAD_LETTER_HEADER}{name}");
-    v1::Header::new(key.as_bytes(), Some(Bytes::copy_from_slice(value.as_bytes())))
-}
-
-/// The headers that tell where the record at `offset` comes from, and why it is dead.
-fn origin_headers(
-    request: &CopyDeadLettersRequest,
-    source: &QueuedPartition,
+fn origin_of<'a>(
+    request: &'a CopyDeadLettersRequest,
+    source: &'a QueuedPartition,
     offset: Offset,
-) -> [v1::Header; ORIGIN_HEADERS] {
+) -> Origin<'a> {
     let index = request.ranges.partition_point(|dead| Offset(dead.last_offset) < offset);
-    let dead = &request.ranges[index];
-    [
-        header("topic", &source.topic),
-        header("partition", &source.partition.to_string()),
-        header("offset", &offset.to_string()),
-        header("error", &dead.reason),
-        header("group", &request.group_id),
-        header("deliveries", &dead.delivery_count.to_string()),
-    ]
-}
-
-/// The dead letter for a record, or for one that was deleted.
-fn letter(record: Option<v1::Record>, origin: [v1::Header; ORIGIN_HEADERS]) -> v1::Record {
-    let Some(v1::Record { key, value, mut headers, .. }) = record else {
-        return empty_letter(origin.into());
-    };
-    headers.extend(origin);
-    v1::Record { key, value, headers, ..Default::default() }
-}
-
-/// A letter that has nothing of its record.
-fn empty_letter(mut origin: Vec<v1::Header>) -> v1::Record {
-    origin.push(all_omitted());
-    v1::Record { value: Some(Bytes::new()), headers: origin, ..Default::default() }
-}
-
-/// The last header of an empty letter.
-fn all_omitted() -> v1::Header {
-    header("omitted", "key,value,headers")
+    Origin { queue: &request.group_id, source, offset: offset.get(), dead: &request.ranges[index] }
 }
 
 /// Compresses a letter that is too large for its topic. If that is not enough, omits parts of it.
 fn shrink(
     context: &BrokerContext,
     letter: v1::Record,
+    origin: &Origin<'_>,
     codec: Compression,
     max_message_bytes: usize,
 ) -> NewRecords {
     if size(&letter) + HEADER_LEN <= context.config.limits.max_inflated_bytes {
-        let batch = compress(&letter, codec, context.clock.now());
+        let batch = batch_of(&[&letter], codec, context.clock.now());
         if batch.len() <= max_message_bytes {
             return NewRecords::Batch(batch);
         }
     }
-    NewRecords::Plain(vec![omit_parts(letter, max_message_bytes.saturating_sub(HEADER_LEN))])
+    if is_held(context, origin) {
+        // The topic refuses this letter. A shorter one would let retention delete the only complete record.
+        return NewRecords::Plain(vec![letter]);
+    }
+    NewRecords::Plain(vec![omit_parts(letter, origin, max_message_bytes.saturating_sub(HEADER_LEN))])
 }
 
-/// A compressed batch with one letter.
-fn compress(letter: &v1::Record, codec: Compression, now: Timestamp) -> Bytes {
-    let headers: Vec<_> = letter
-        .headers
-        .iter()
-        .map(|header| Header { key: header.stored_key(), value: header.value.as_deref() })
-        .collect();
-    let mut batch = BatchBuilder::new(codec, HEADER_LEN + size(letter));
-    batch.append(now, letter.key.as_deref(), letter.value.as_deref(), &headers);
-    batch.finish(ProducerStamp::NONE)
+/// Whether the retention of a record's topic waits for its queue.
+fn is_held(context: &BrokerContext, origin: &Origin<'_>) -> bool {
+    let image = context.metadata.image();
+    let Some(topic) = image.topic(&origin.source.topic) else { return false };
+    topic.config.retention_queues.iter().any(|queue| queue.as_str() == origin.queue)
 }
 
 /// Omits the value of a letter, as the client libraries do. If the letter still exceeds `max_bytes`, omits
 /// the record's key and headers too.
-fn omit_parts(mut letter: v1::Record, max_bytes: usize) -> v1::Record {
-    if letter.headers.last() == Some(&all_omitted()) {
-        return letter;
-    }
-    let origin = letter.headers[letter.headers.len() - ORIGIN_HEADERS..].to_vec();
-    letter.value = Some(Bytes::new());
-    letter.headers.push(header("omitted", "value"));
-    if size(&letter) <= max_bytes { letter } else { empty_letter(origin) }
+fn omit_parts(letter: v1::Record, origin: &Origin<'_>, max_bytes: usize) -> v1::Record {
+    let shorter = [without_value(letter, "value"), origin.empty_letter()];
+    shorter.into_iter().find(|letter| size(letter) <= max_bytes).unwrap_or_else(|| origin.smallest_letter())
 }

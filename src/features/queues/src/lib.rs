@@ -4,6 +4,7 @@
 //! ```text
 //!   worker ─► work (stream), calls (unary) ─► deliver ─┬─ lock, settle ─► Coordinators
 //!                                                      └─ read ─► Logs (the nearest replica)
+//!   operator ─► dead_calls, redrive ─► Coordinators, Logs
 //!   coordinator ─► scan, dead_letters ─► Logs (at the partition's leader)
 //! ```
 //!
@@ -15,13 +16,19 @@ mod batches;
 mod cache;
 mod calls;
 mod check;
+mod dead_calls;
 mod dead_letters;
 mod deliver;
+mod letter;
 mod read;
+mod redrive;
+mod retention;
 mod scan;
+mod settle;
 mod work;
 
 pub use deliver::{Delivered, LeaveGuard};
+pub use retention::HeldRetention;
 
 use cache::Cache;
 use std::sync::Arc;

@@ -29,6 +29,14 @@ pub const JOBS: &[Job] = &[
     ("change a queue's settings", |job| {
         job.changes("queue configure QUEUE --deliveries 77", &[shows(DESCRIBE, r#""77""#)]);
     }),
+    ("pause or resume a queue", |job| {
+        job.prepare(&[CREATE]);
+        job.changes("queue pause QUEUE", &[shows(DESCRIBE, r#""share.paused":"true""#)]);
+    }),
+    ("add a topic to a queue", |job| {
+        job.prepare(FILLED_TOPIC);
+        job.changes("queue configure QUEUE --topic TOPIC", &[shows(DESCRIBE, r#""backlog":1"#)]);
+    }),
     ("set a dead-letter topic", |job| {
         job.prepare(&["topic create LETTERS"]);
         job.changes(SET_LETTERS, &[shows(DESCRIBE, "LETTERS")]);
@@ -41,6 +49,14 @@ pub const JOBS: &[Job] = &[
         reject_a_record(job);
         job.reads("queue dead QUEUE --topic TOPIC", "TOPIC");
     }),
+    ("see one dead record", |job| {
+        reject_a_record(job);
+        job.reads("queue dead QUEUE --topic TOPIC:0 --offset 0", "hello");
+    }),
+    ("discard dead records", |job| {
+        reject_a_record(job);
+        job.changes("queue discard QUEUE --topic TOPIC --all", &[shows(DESCRIBE, r#""dead":0"#)]);
+    }),
     ("retry dead records", |job| {
         reject_a_record(job);
         job.changes("queue retry QUEUE --topic TOPIC", &[shows(DESCRIBE, r#""dead":0"#)]);
@@ -50,7 +66,7 @@ pub const JOBS: &[Job] = &[
         reject_a_record(job);
         shows("queue dead QUEUE", r#""copied":true"#).wait(job);
         let written = shows("consume TOPIC --from-beginning --until-end", r#""offset":1"#);
-        let remembered = shows("queue describe QUEUE.retry", r#""start_offset":1"#);
+        let remembered = shows(DESCRIBE, r#""dead":0"#);
         job.changes("queue retry QUEUE --from-dead-letter-topic", &[written, remembered]);
     }),
     ("reset a queue", |job| {

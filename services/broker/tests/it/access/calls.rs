@@ -368,6 +368,24 @@ pub fn all(name: &str) -> Vec<Call> {
             &[(Read, Group), (Read, Topic)],
             v1::RetryDeadRecordsRequest { group_id: name(), topic: name(), ..Default::default() },
         ),
+        call(
+            "QueueService",
+            "RedriveDeadLetters",
+            &[(Read, Group), (Write, Topic)],
+            v1::RedriveDeadLettersRequest { group_id: name(), topic: name(), ..Default::default() },
+        ),
+        call(
+            "QueueService",
+            "GetDeadRecord",
+            &[(Describe, Group), (Read, Topic)],
+            v1::GetDeadRecordRequest { group_id: name(), topic: name(), ..Default::default() },
+        ),
+        call(
+            "QueueService",
+            "DiscardDeadRecords",
+            &[(Read, Group), (Read, Topic)],
+            v1::DiscardDeadRecordsRequest { group_id: name(), topic: name(), ..Default::default() },
+        ),
         call("AccessService", "DescribeCaller", &[], v1::DescribeCallerRequest {}),
         call("AccessService", "Logout", &[], v1::LogoutRequest {}),
         call("LoginService", "Login", &[], v1::LoginRequest::default()),
@@ -408,9 +426,12 @@ pub fn all(name: &str) -> Vec<Call> {
         ));
     }
     let topic = || v1::DescribeDelaysRequest { topic: name() };
-    for (method, right) in
-        [("DescribeDelays", Describe), ("ListDelayedRecords", Read), ("CancelDelayedRecords", Write)]
-    {
+    for (method, right) in [
+        ("DescribeDelays", Describe),
+        ("ListDelayedRecords", Read),
+        ("CancelDelayedRecords", Write),
+        ("RescheduleDelayedRecords", Write),
+    ] {
         calls.push(call("DelayService", method, &[(right, Topic)], topic()));
     }
     calls.push(call("SchemaService", "GetSchema", &[], empty()));

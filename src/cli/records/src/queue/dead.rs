@@ -1,239 +1,318 @@
-//! `thalweg queue dead` and `retry`.
+//! `thalweg queue dead`, `retry` and `discard`.
 
-use super::work::{Halt, until_all};
+use super::client_redrive;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use thalweg_cli_args::queues::RetryArgs;
-use thalweg_cli_common::connect::refused;
+use thalweg_cli_args::queues::{DeadSelection, DiscardArgs, RetryArgs};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
-use thalweg_client::{
-    Admin, Client, Header, Job, JobError, Producer, ProducerConfig, ProducerRecord, Start, WorkerConfig,
-    proto,
-};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::queue::DEAD_LETTER_HEADER;
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
-use thalweg_core::{PartitionId, TopicName};
+use thalweg_client::{Admin, Client, ClientError, proto};
+use thalweg_core::access::Operation;
+use thalweg_core::{ErrorCode, Retriable};
+use thalweg_json::{dead_range_json, dead_record_json, redrive_json, retry_json};
+use thalweg_proto::ApiError;
 
-/// How many dead letters are written back at the same time. One, so that they keep their order.
-const LETTERS_AT_ONCE: usize = 1;
+/// How many refused letters get a warning each.
+const MAX_WARNINGS: usize = 20;
 
-pub async fn list(
-    global: &Global,
-    admin: &Admin,
+/// The dead records that a command is about.
+struct Selected {
     queue: String,
-    topic: Option<String>,
-) -> Result<(), CliError> {
+    /// Empty: all topics.
+    topic: String,
+    /// One entry for each request. `None`: all partitions.
+    partitions: Vec<Option<i32>>,
+    offset: Option<i64>,
+}
+
+impl Selected {
+    fn new(DeadSelection { queue, topic, offset }: DeadSelection) -> Result<Selected, CliError> {
+        let (topic, named) = topic.map(|choice| (choice.topic, choice.partitions)).unwrap_or_default();
+        if offset.is_some() && named.len() != 1 {
+            return Err(CliError::usage(
+                "--offset needs --topic with one partition, for example --topic mails:0",
+            ));
+        }
+        let partitions = if named.is_empty() { vec![None] } else { named.into_iter().map(Some).collect() };
+        Ok(Selected { queue, topic, partitions, offset })
+    }
+
+    fn error(&self, error: ClientError) -> CliError {
+        call_error(error, &self.queue)
+    }
+
+    /// Says if a command has found nothing because of the caller's rights.
+    async fn note_hidden_topics(&self, admin: &Admin, is_empty: bool) {
+        if is_empty && self.topic.is_empty() {
+            permissions::note_hidden_topics(admin, Operation::Read).await;
+        }
+    }
+
+    fn note_letters(&self, records: i64) {
+        if records > 0 {
+            eprintln!(
+                "note: dead records that can be sent back only from their letters, unless those have expired: \
+                 {records}; use: thalweg queue retry {} --from-dead-letter-topic",
+                self.queue
+            );
+        }
+    }
+}
+
+fn is_unknown_call(error: &ClientError) -> bool {
+    matches!(error, ClientError::Transport(status) if status.code() == tonic::Code::Unimplemented)
+}
+
+fn is_cluster_too_old(error: &ClientError) -> bool {
+    is_unknown_call(error) || error.code() == Some(ErrorCode::IncompatibleFeatureLevel)
+}
+
+fn call_error(error: ClientError, queue: &str) -> CliError {
+    if is_unknown_call(&error) {
+        return CliError::failed("this needs servers of version 0.11 or later")
+            .with_hint("upgrade the cluster, or use the command line of its version");
+    }
+    queue_error(error, queue)
+}
+
+/// Runs `queue dead`.
+pub async fn list(global: &Global, admin: &Admin, selection: DeadSelection) -> Result<(), CliError> {
+    let selected = Selected::new(selection)?;
+    if let (Some(offset), &[Some(partition)]) = (selected.offset, &selected.partitions[..]) {
+        let group_id = selected.queue.clone();
+        let request =
+            proto::GetDeadRecordRequest { group_id, topic: selected.topic.clone(), partition, offset };
+        return show(global, admin, &request).await;
+    }
+    let ranges = all_pages(admin, &selected).await?;
+    selected.note_hidden_topics(admin, ranges.is_empty()).await;
+    match global.output {
+        OutputFormat::Text => print_ranges(&ranges),
+        OutputFormat::Json => print_json(&Value::from_iter(ranges.iter().map(dead_range_json))),
+    }
+}
+
+async fn all_pages(admin: &Admin, selected: &Selected) -> Result<Vec<proto::DeadRecords>, CliError> {
     let mut request = proto::ListDeadRecordsRequest {
-        group_id: queue.clone(),
-        topic: topic.unwrap_or_default(),
+        group_id: selected.queue.clone(),
+        topic: selected.topic.clone(),
         ..Default::default()
+    };
+    let is_selected = |range: &proto::DeadRecords| {
+        selected.partitions.iter().any(|wanted| wanted.is_none_or(|index| index == range.partition))
     };
     let mut ranges = Vec::new();
     loop {
-        let page = admin.list_dead_records(&request).await.map_err(|error| queue_error(error, &queue))?;
+        let page = admin.list_dead_records(&request).await.map_err(|error| selected.error(error))?;
+        selected.note_letters(page.only_in_letters);
         request.after = page.ranges.last().cloned();
-        ranges.extend(page.ranges);
+        ranges.extend(page.ranges.into_iter().filter(is_selected));
         if !page.has_more {
-            break;
+            return Ok(ranges);
         }
     }
-    if ranges.is_empty() && request.topic.is_empty() {
-        permissions::note_hidden_topics(admin, Operation::Read).await;
-    }
-    if global.output == OutputFormat::Json {
-        return print_json(&Value::from_iter(ranges.iter().map(|one| {
-            json!({
-                "topic": one.topic,
-                "partition": one.partition,
-                "offset": one.offset,
-                "last_offset": one.last_offset,
-                "deliveries": one.delivery_count,
-                "reason": one.reason,
-                "copied": one.is_copied,
-            })
-        })));
-    }
-    let mut rows =
-        vec![["TOPIC", "PARTITION", "OFFSETS", "DELIVERIES", "COPIED", "REASON"].map(str::to_owned).to_vec()];
-    rows.extend(ranges.into_iter().map(|one| {
-        let offsets = if one.offset == one.last_offset {
-            one.offset.to_string()
+}
+
+fn print_ranges(ranges: &[proto::DeadRecords]) -> Result<(), CliError> {
+    let heading = ["TOPIC", "PARTITION", "OFFSETS", "DELIVERIES", "COPIED", "REASON"];
+    let mut rows = vec![heading.map(str::to_owned).to_vec()];
+    for range in ranges {
+        let offsets = if range.offset == range.last_offset {
+            range.offset.to_string()
         } else {
-            format!("{}-{}", one.offset, one.last_offset)
+            format!("{}-{}", range.offset, range.last_offset)
         };
-        let (copied, reason) =
-            (if one.is_copied { "yes" } else { "no" }, one.reason.replace(char::is_control, " "));
-        vec![
-            one.topic,
-            one.partition.to_string(),
+        rows.push(vec![
+            range.topic.clone(),
+            range.partition.to_string(),
             offsets,
-            one.delivery_count.to_string(),
-            copied.to_owned(),
-            reason,
-        ]
-    }));
+            range.delivery_count.to_string(),
+            if range.is_copied { "yes" } else { "no" }.to_owned(),
+            range.reason.replace(char::is_control, " "),
+        ]);
+    }
     print_lines(table(&rows))
 }
 
+/// Prints one dead record with its content.
+async fn show(global: &Global, admin: &Admin, request: &proto::GetDeadRecordRequest) -> Result<(), CliError> {
+    let queue = &request.group_id;
+    let found = admin.dead_record(request).await.map_err(|error| match error.code() {
+        Some(ErrorCode::OffsetOutOfRange) => {
+            CliError::failed(error).with_hint(format!("list the dead records: thalweg queue dead {queue}"))
+        }
+        _ => call_error(error, queue),
+    })?;
+    if global.output == OutputFormat::Json {
+        return print_json(&dead_record_json(found));
+    }
+    print_ranges(found.dead.as_slice())?;
+    let Some(record) = found.record else { return print_line("\nthe topic no longer has this record") };
+    print_line(&format!("\nkey:    {}", printable(record.key.as_deref())))?;
+    for header in &record.headers {
+        let name = printable(Some(header.stored_key()));
+        print_line(&format!("header: {name}={}", printable(header.value.as_deref())))?;
+    }
+    print_line(&format!("value:  {}", printable(record.value.as_deref())))
+}
+
+/// Bytes as one line that is safe for a terminal.
+fn printable(bytes: Option<&[u8]>) -> String {
+    let Some(bytes) = bytes else { return "(none)".to_owned() };
+    match str::from_utf8(bytes) {
+        Ok(text) if !text.contains(char::is_control) => text.to_owned(),
+        _ => bytes.escape_ascii().to_string(),
+    }
+}
+
+/// Runs `queue retry`.
 pub async fn retry(global: &Global, client: &Client, args: RetryArgs) -> Result<(), CliError> {
-    let records = if args.from_dead_letter_topic {
-        write_back(client, &args.queue).await?
-    } else {
-        deliver_again(&client.admin(), &args).await?
-    };
-    match global.output {
-        OutputFormat::Text => print_line(&format!("dead records sent back: {records}")),
-        OutputFormat::Json => print_json(&json!({"queue": args.queue, "records": records})),
+    let selected = Selected::new(args.selection)?;
+    if args.from_dead_letter_topic {
+        return redrive(global, client, &selected, args.include_unknown).await;
     }
-}
-
-async fn deliver_again(admin: &Admin, args: &RetryArgs) -> Result<i64, CliError> {
-    let (topic, partitions) =
-        args.topic.clone().map_or_else(Default::default, |choice| (choice.topic, choice.partitions));
-    if args.offset.is_some() && partitions.len() != 1 {
-        return Err(CliError::usage(
-            "--offset needs --topic with one partition, for example --topic mails:0",
-        ));
-    }
-    let mut records = 0;
-    for partition in partitions.iter().copied().map(Some).chain(partitions.is_empty().then_some(None)) {
+    let admin = &client.admin();
+    let mut total = proto::RetryDeadRecordsResponse::default();
+    for &partition in &selected.partitions {
         let request = proto::RetryDeadRecordsRequest {
-            group_id: args.queue.clone(),
-            topic: topic.clone(),
+            group_id: selected.queue.clone(),
+            topic: selected.topic.clone(),
             partition,
-            offset: args.offset,
+            offset: selected.offset,
         };
-        records +=
-            admin.retry_dead_records(&request).await.map_err(|error| queue_error(error, &args.queue))?;
+        let result =
+            admin.retry_dead_records_in_detail(&request).await.map_err(|error| selected.error(error))?;
+        total.records += result.records;
+        total.only_in_letters += result.only_in_letters;
     }
-    if records == 0 && topic.is_empty() {
-        permissions::note_hidden_topics(admin, Operation::Read).await;
+    selected.note_hidden_topics(admin, total.records == 0).await;
+    selected.note_letters(total.only_in_letters);
+    match global.output {
+        OutputFormat::Text => print_line(&format!("dead records sent back: {}", total.records)),
+        OutputFormat::Json => print_json(&retry_json(&selected.queue, &total)),
     }
-    Ok(records)
 }
 
-/// Writes the letters of a queue that are in its dead-letter topic now to their topics. Returns their number.
-async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
-    let admin = client.admin();
-    let described = admin.describe_queue(queue).await.map_err(|error| queue_error(error, queue))?;
-    let topic =
-        described.settings.into_iter().find(|one| one.name == DEAD_LETTER_TOPIC && !one.value.is_empty());
-    let topic = topic
-        .ok_or_else(|| {
-            CliError::failed(format_args!("the queue {queue} has no dead-letter topic"))
-                .with_hint("leave out --from-dead-letter-topic")
-        })?
-        .value;
-    permissions::require(&admin, Operation::Read, Resource::topic(&topic)).await?;
-    let producer = Arc::new(
-        client.producer(ProducerConfig::default()).await.map_err(|error| queue_error(error, queue))?,
-    );
-    // Records that die again meanwhile must not keep the command running.
-    let mut ends = Vec::new();
-    for index in
-        0..client.metadata(&topic).await.map_err(|error| refused(error, Some(&topic)))?.partitions.len()
-    {
-        let end = admin.offset_of(&topic, PartitionId(index as i32), Start::Latest).await;
-        ends.push(end.map_err(|error| refused(error, Some(&topic)))?.get());
-    }
-    let sources = Arc::new(BTreeSet::from_iter(described.partitions.into_iter().map(|one| one.topic)));
-    if ends.iter().any(|end| *end > 0) {
-        require_sources(&admin, queue, &sources).await?;
-    }
-    let config = WorkerConfig::new(format!("{queue}.retry"), [topic]).concurrency(LETTERS_AT_ONCE);
-    let (written, halt) = (Arc::new(AtomicI64::new(0)), Halt::default());
-    let end_of = |partition: i32| ends.get(partition as usize).copied().unwrap_or(0);
-    let handler = |job: Job| {
-        let (is_new, sources) = (job.record.offset >= end_of(job.partition.get()), Arc::clone(&sources));
-        let (producer, written, halt, queue) =
-            (Arc::clone(&producer), Arc::clone(&written), halt.clone(), queue.to_owned());
-        let admin = admin.clone();
-        async move {
-            if is_new {
-                return Err(JobError::not_begun());
+async fn redrive(
+    global: &Global,
+    client: &Client,
+    selected: &Selected,
+    include_unknown: bool,
+) -> Result<(), CliError> {
+    let admin = &client.admin();
+    let mut is_by_server = true;
+    let mut total = proto::RedriveDeadLettersResponse::default();
+    for &partition in &selected.partitions {
+        let request = proto::RedriveDeadLettersRequest {
+            group_id: selected.queue.clone(),
+            topic: selected.topic.clone(),
+            partition,
+            offset: selected.offset,
+            include_unknown,
+            resume: None,
+        };
+        match admin.redrive_dead_letters(&request).await {
+            Ok(step) => total.add_step(step),
+            Err(error) if is_cluster_too_old(&error) && selected.topic.is_empty() => {
+                is_by_server = false;
+                total.records = client_redrive::run(client, &selected.queue).await?;
             }
-            let is_written = write_letter(&admin, &producer, &queue, &sources, &job)
-                .await
-                .map_err(|error| halt.stop(Err(error)))?;
-            written.fetch_add(is_written.into(), Ordering::Relaxed);
-            Ok(())
-        }
-    };
-    let done = until_all(&admin, &config, |one| {
-        one.start_offset.is_some_and(|start| start >= end_of(one.partition))
-    });
-    halt.run(&client.worker(config.clone()), &config.group, done, handler).await?;
-    Ok(written.load(Ordering::Relaxed))
-}
-
-/// Checks that the caller may write the topics of a queue. `sources` lacks those that the caller may not describe.
-async fn require_sources(admin: &Admin, queue: &str, sources: &BTreeSet<String>) -> Result<(), CliError> {
-    if sources.is_empty() && !permissions::may(admin, Operation::Describe, Resource::ALL_TOPICS).await? {
-        return Err(CliError::failed(format_args!(
-            "you may not write any topic that the queue {queue} reads"
-        ))
-        .with_hint("an administrator can allow it: thalweg acl add PRINCIPAL write TOPIC"));
-    }
-    for topic in sources {
-        permissions::require(admin, Operation::Write, Resource::topic(topic)).await?;
-    }
-    Ok(())
-}
-
-/// Returns `false` if the letter is of another group, lacks parts of its record, or names a topic that is not one of `sources`.
-async fn write_letter(
-    admin: &Admin,
-    producer: &Producer,
-    queue: &str,
-    sources: &BTreeSet<String>,
-    job: &Job,
-) -> Result<bool, CliError> {
-    let all = &job.record.headers;
-    // A record that has died twice has the headers twice.
-    let origin = |name: &str| {
-        str::from_utf8(
-            all.iter()
-                .rfind(|one| one.key.strip_prefix(DEAD_LETTER_HEADER) == Some(name))?
-                .value
-                .as_deref()?,
-        )
-        .ok()
-    };
-    let Some(topic) = origin("topic").filter(|_| origin("group") == Some(queue)) else { return Ok(false) };
-    // The topic may only be hidden from this caller, and a skipped letter is skipped for everyone.
-    let is_unlisted = !sources.contains(topic) && TopicName::new(topic).is_ok();
-    if is_unlisted && !permissions::may(admin, Operation::Describe, Resource::topic(topic)).await? {
-        for operation in [Operation::Write, Operation::Describe] {
-            let required = permissions::require(admin, operation, Resource::topic(topic)).await;
-            required.map_err(|error| error.with_detail(", which a dead letter names"))?;
+            Err(error) => return Err(redrive_error(error, selected)),
         }
     }
-    // Whoever may write to the dead-letter topic can name any topic.
-    let foreign = (!sources.contains(topic)).then(|| format!("the queue does not read the topic {topic:?}"));
-    if let Some(why) =
-        foreign.or(origin("omitted").map(|parts| format!("it lacks the record's {}", parts.escape_debug())))
+    explain(&total);
+    if is_by_server {
+        note_remaining(admin, selected).await;
+    }
+    if global.output == OutputFormat::Json {
+        print_json(&redrive_json(&selected.queue, &total))?;
+        return check_refusals(&total);
+    }
+    check_refusals(&total)?;
+    print_line(&format!("dead records sent back: {}", total.records))
+}
+
+fn redrive_error(error: ClientError, selected: &Selected) -> CliError {
+    let hint = match error.code() {
+        _ if is_unknown_call(&error) => return selected.error(error),
+        Some(ErrorCode::InvalidConfig) => "leave out --from-dead-letter-topic",
+        Some(ErrorCode::UnknownTopic | ErrorCode::UnknownPartition) => return selected.error(error),
+        Some(code) if code.retriable() == Retriable::No => return selected.error(error),
+        _ => "some letters may be sent back already; run the command again soon, to send the rest",
+    };
+    CliError::failed(error).with_hint(hint)
+}
+
+/// Says if the queue still lists dead records after a redrive of all, for example because their letters are gone.
+async fn note_remaining(admin: &Admin, Selected { queue, topic, .. }: &Selected) {
+    if topic.is_empty()
+        && let Ok(described) = admin.describe_queue(queue).await
+        && described.partitions.iter().any(|partition| partition.dead > 0)
     {
         eprintln!(
-            "warning: the letter at offset {} of {}-{} is not sent back: {why}",
-            job.record.offset, job.topic, job.partition
+            "note: the queue still lists dead records; this needs no letters: thalweg queue retry {queue}"
         );
-        return Ok(false);
     }
-    let own = all.iter().filter(|one| !one.key.starts_with(DEAD_LETTER_HEADER));
-    let headers =
-        Vec::from_iter(own.map(|one| Header { key: one.stored_key(), value: one.value.as_deref() }));
-    let (key, value) = (job.record.key.as_deref(), job.record.value.as_deref());
-    let record = ProducerRecord { topic, partition: None, key, value, headers: &headers, timestamp: None };
-    let failed = |error: &dyn std::fmt::Display| {
-        CliError::failed(format_args!("a letter cannot be written to {topic}: {error}"))
-    };
-    let delivery = producer.send(record).await.map_err(|error| failed(&error))?;
-    delivery.await.map(|_| true).map_err(|error| failed(&error))
+}
+
+/// Prints what a redrive has left out, or could not check.
+fn explain(total: &proto::RedriveDeadLettersResponse) {
+    for letter in total.refused.iter().take(MAX_WARNINGS) {
+        let proto::RefusedLetter { partition, offset, error, .. } = letter;
+        let reason = error.as_ref().map_or("", |error| &error.message);
+        eprintln!(
+            "warning: the letter at offset {offset} of partition {partition} is not sent back: {reason}"
+        );
+    }
+    let further = total.refused.len().saturating_sub(MAX_WARNINGS) as i64;
+    let errors = total.refused.iter().filter_map(|letter| letter.error.as_ref());
+    let unknown =
+        errors.filter(|error| ApiError::from_proto(error).code == ErrorCode::OffsetOutOfRange).count() as i64;
+    for (count, text) in [
+        (unknown, "warning: letters that only --include-unknown sends back"),
+        (further, "warning: further letters that are not sent back, which -o json lists"),
+        (total.uncopied, "warning: dead records that are not sent back because they have no letter yet"),
+        (total.unverified, "note: letters that were sent back although the queue does not know them as dead"),
+        (total.skipped, "note: letters that were left out because their records are no longer dead"),
+        (total.records, "note: copies that all other queues and groups of their topics get too"),
+    ] {
+        if count > 0 {
+            eprintln!("{text}: {count}");
+        }
+    }
+}
+
+/// Fails if a letter was refused for a reason that the user can remove.
+fn check_refusals(total: &proto::RedriveDeadLettersResponse) -> Result<(), CliError> {
+    let usable = Vec::from_iter(total.refused.iter().filter(|letter| !letter.is_unusable));
+    let Some(first) = usable.iter().find_map(|letter| letter.error.as_ref()) else { return Ok(()) };
+    let hint = "their records stay dead; remove the cause and try again, or use: thalweg queue discard";
+    let counts = format!("dead records sent back: {}; refused letters: {}", total.records, usable.len());
+    Err(CliError::failed(format_args!("{counts}; the first: {}", first.message)).with_hint(hint))
+}
+
+/// Runs `queue discard`.
+pub async fn discard(global: &Global, admin: &Admin, args: DiscardArgs) -> Result<(), CliError> {
+    let selected = Selected::new(args.selection)?;
+    if args.all == selected.offset.is_some() {
+        return Err(CliError::usage("give either --offset for one record, or --all"));
+    }
+    let mut records = 0;
+    for &partition in &selected.partitions {
+        let request = proto::DiscardDeadRecordsRequest {
+            group_id: selected.queue.clone(),
+            topic: selected.topic.clone(),
+            partition,
+            offset: selected.offset,
+            all: args.all,
+        };
+        records += admin.discard_dead_records(&request).await.map_err(|error| selected.error(error))?;
+    }
+    selected.note_hidden_topics(admin, records == 0).await;
+    match global.output {
+        OutputFormat::Text => print_line(&format!("dead records discarded: {records}")),
+        OutputFormat::Json => print_json(&json!({"queue": selected.queue, "records": records})),
+    }
 }

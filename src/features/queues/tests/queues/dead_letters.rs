@@ -73,6 +73,12 @@ async fn a_letter_names_its_origin_even_if_the_record_was_deleted() {
         let names = ["topic", "partition", "offset", "error", "group", "deliveries"];
         let origin = names.map(|name| header(letter, name).unwrap());
         assert_eq!(origin, ["jobs", "1", offset, "invalid job", "workers", "3"]);
+        for (name, value) in
+            ["topic", "partition", "offset", "message", "group", "delivery.count"].iter().zip(origin)
+        {
+            let kafkas = letter.headers.iter().find(|header| header.key == format!("__dlq.errors.{name}"));
+            assert_eq!(kafkas.unwrap().value(), value.as_bytes());
+        }
     }
 }
 

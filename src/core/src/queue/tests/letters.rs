@@ -1,0 +1,159 @@
+//! What a queue remembers about records with a dead letter.
+
+use super::*;
+use crate::metadata::features::REDRIVE_LEVEL;
+
+const LETTERS: TopicIdPartition = TopicIdPartition { topic: TopicId([2; 16]), partition: PartitionId(0) };
+const ALL: Range<i64> = 0..i64::MAX;
+
+fn record(offset: i64) -> Place {
+    Place { at: AT, offset }
+}
+
+fn letter(offset: i64) -> Place {
+    Place { at: LETTERS, offset }
+}
+
+impl World {
+    /// A queue at this feature level whose records are all dead and copied.
+    fn with_letters(count: i64, level: u16) -> World {
+        let mut world = World::new(&[]);
+        world.queue.set_feature_level(level);
+        world.configure(&[(DEAD_LETTER_TOPIC, "failed")]).unwrap();
+        world.append(vec![None; count as usize]);
+        world.deliver_all(Outcome::Reject(""));
+        world
+    }
+
+    /// Delivers all records, settles each by itself, and copies the dead ones.
+    fn deliver_all(&mut self, outcome: Outcome<'_>) {
+        loop {
+            let (lock, offsets) = self.offsets(1, 1_000);
+            if offsets.is_empty() {
+                return;
+            }
+            for offset in offsets {
+                self.queue.settle(AT, offset..offset + 1, Owner::Lock(lock), outcome, self.now);
+            }
+            self.run();
+            while let Some(order) = self.copies.pop() {
+                self.queue.copied(&order, Ok(i64::MAX), self.now);
+                self.run();
+            }
+        }
+    }
+
+    /// Writes the changes, and lets another coordinator load the queue and look at the log.
+    fn reload(&mut self) {
+        self.run();
+        self.fail_over();
+    }
+
+    fn fates(&self, offsets: Range<i64>) -> Vec<Fate> {
+        offsets.map(|offset| self.queue.fate(record(offset))).collect()
+    }
+}
+
+#[test]
+fn the_fate_of_a_letter_outlives_its_record() {
+    use Fate::{Dead, Ended, Retried};
+    let mut world = World::with_letters(5, REDRIVE_LEVEL);
+    world.queue.retry_dead(AT, 1..2, world.now);
+    world.deliver_all(Outcome::Accept);
+    assert_eq!(world.queue.discard_dead(AT, 2..3, world.now), 1);
+    world.queue.redriven(letter(3), Some(record(3)), world.now);
+    world.queue.retry_dead(AT, 4..5, world.now);
+    assert_eq!(world.fates(0..5), [Dead, Ended, Ended, Ended, Retried]);
+
+    world.log.start = 5;
+    world.reload();
+    world.reload();
+    assert!(world.dead().is_empty());
+    assert_eq!(world.fates(0..5), [Dead, Ended, Ended, Ended, Dead], "the retry has not run");
+    assert_eq!(world.queue.only_in_letters(AT, &ALL), 2);
+    assert_eq!(world.queue.discard_dead(AT, ALL, world.now), 2);
+    assert_eq!(world.fates(0..5), [Ended; 5]);
+}
+
+#[test]
+fn records_beyond_the_list_stay_dead_and_those_beyond_the_memory_are_unknown() {
+    let mut world = World::with_letters(MAX_DEAD_RANGES as i64 + 500, REDRIVE_LEVEL);
+    world.reload();
+    assert_eq!(world.queue.only_in_letters(AT, &ALL), 500);
+    assert!(!world.queue.limit_letters(100));
+    assert_eq!(world.fates(0..500), [Fate::Dead; 500]);
+
+    assert!(world.queue.limit_letters(10));
+    world.reload();
+    assert_eq!(world.fates(499..501), [Fate::Unknown, Fate::Dead]);
+}
+
+#[test]
+fn a_retry_leaves_claimed_records_to_their_redrive() {
+    let mut world = World::with_letters(3, REDRIVE_LEVEL);
+    world.queue.claim(record(1));
+    world.reload();
+    assert_eq!(world.queue.retry_dead(AT, ALL, world.now), 2);
+    assert_eq!(world.queue.only_in_letters(AT, &ALL), 1);
+    world.queue.unclaim(record(1));
+    assert_eq!(world.queue.retry_dead(AT, ALL, world.now), 1);
+}
+
+#[test]
+fn no_cut_off_write_of_a_redrive_lets_a_record_run_twice_or_stay_claimed_without_its_letter() {
+    for kept in 0..6 {
+        let mut world = World::with_letters(1, REDRIVE_LEVEL);
+        world.queue.claim(record(0));
+        world.run();
+        let before = world.stored.len();
+        world.queue.redriven(letter(0), Some(record(0)), world.now);
+        world.run();
+        world.stored.truncate(before + kept);
+        world.fail_over();
+        assert_eq!(world.queue.retry_dead(AT, ALL, world.now), 0);
+        assert!(world.fates(0..1) == [Fate::Ended] || !world.queue.is_handled(letter(0)));
+    }
+}
+
+#[test]
+fn a_reset_keeps_the_letters_before_its_offset_dead() {
+    let mut world = World::with_letters(2, REDRIVE_LEVEL);
+    world.queue.reset(AT, 1, world.now);
+    assert_eq!(world.fates(0..2), [Fate::Dead, Fate::Retried]);
+    world.run();
+    world.deliver_all(Outcome::Accept);
+    assert_eq!(world.fates(0..2), [Fate::Dead, Fate::Ended]);
+}
+
+#[test]
+fn the_next_redrive_begins_at_the_first_letter_that_is_still_needed() {
+    let mut world = World::with_letters(0, REDRIVE_LEVEL);
+    assert_eq!(world.queue.pass_letters(LETTERS, 0..2), 2);
+    assert_eq!(world.queue.pass_letters(LETTERS, 3..9), 2);
+    world.queue.redriven(letter(3), None, world.now);
+    world.reload();
+    assert_eq!([1, 2, 3].map(|offset| world.queue.is_handled(letter(offset))), [true, false, true]);
+
+    let deletion = std::mem::take(&mut world.queue).into_deletion();
+    world.store(deletion);
+    assert!(world.compacted().is_empty());
+}
+
+#[test]
+fn after_an_upgrade_only_the_letters_of_deleted_records_are_unknown() {
+    let mut world = World::with_letters(3, REDRIVE_LEVEL - 1);
+    world.queue.retry_dead(AT, 1..2, world.now);
+    world.deliver_all(Outcome::Accept);
+    world.log.start = 1;
+    world.append([None]);
+    for (key, value) in &world.stored {
+        assert!(!matches!(
+            QueueRecord::decode(key, value.as_deref()).unwrap().change,
+            QueueChange::Marks(..)
+        ));
+    }
+    world.reload();
+    world.log.start = 3;
+    world.reload();
+    assert_eq!(world.fates(0..3), [Fate::Unknown, Fate::Ended, Fate::Dead]);
+}

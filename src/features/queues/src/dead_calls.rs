@@ -1,0 +1,147 @@
+//! The calls that list, show, retry and discard dead records.
+
+use crate::read::{Format, read};
+use crate::{Queues, check};
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::{BrokerContext, CallFuture};
+use thalweg_coordination::unexpected_reply;
+use thalweg_core::ErrorCode;
+use thalweg_core::metadata::features::REDRIVE_LEVEL;
+use thalweg_core::queue::MAX_RECORDS;
+use thalweg_proto::internal::v1::queue_call::Step;
+use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
+use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::Charge;
+
+impl Queues {
+    /// Serves ListDeadRecords. Keep the charge as long as the response.
+    pub fn list_dead_records<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ListDeadRecordsRequest,
+    ) -> CallFuture<'a, (v1::ListDeadRecordsResponse, Charge)> {
+        Box::pin(async move {
+            if let Some(page_size) = request.page_size {
+                check::number(page_size, 1..=MAX_RECORDS, "page_size")?;
+            }
+            check::selection(&self.context, &request.topic, None)?;
+            let group = request.group_id.clone();
+            let (reply, charge) = self.ask(caller, &group, Step::ListDead(request)).await?;
+            Ok((reply.dead.ok_or_else(unexpected_reply)?, charge))
+        })
+    }
+
+    /// Serves GetDeadRecord. Keep the charge as long as the response.
+    pub fn get_dead_record<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::GetDeadRecordRequest,
+    ) -> CallFuture<'a, (v1::GetDeadRecordResponse, Charge)> {
+        Box::pin(async move {
+            check_selection(&self.context, &request.topic, Some(request.partition), Some(request.offset))?;
+            let dead = self.find_dead(caller, &request).await?;
+            let v1::GetDeadRecordRequest { topic, partition, offset, .. } = request;
+            let wanted = LockedRecords {
+                partition: Some(QueuedPartition { topic, partition, ..Default::default() }),
+                ranges: vec![LockedRange { offset, end_offset: offset + 1, ..Default::default() }],
+                // A random version matches no entry of the cache.
+                log_version: rand::random(),
+            };
+            let mut found = read(self, wanted, Format::Records, 1, self.context.until(caller.deadline)).await;
+            if let Some(error) = found.error {
+                return Err(error);
+            }
+            let response = v1::GetDeadRecordResponse { dead: Some(dead), record: found.records.pop() };
+            Ok((response, self.context.answers.charge(found.bytes)))
+        })
+    }
+
+    /// Serves RetryDeadRecords.
+    pub fn retry_dead_records<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::RetryDeadRecordsRequest,
+    ) -> CallFuture<'a, v1::RetryDeadRecordsResponse> {
+        Box::pin(async move {
+            check_selection(&self.context, &request.topic, request.partition, request.offset)?;
+            let group = request.group_id.clone();
+            let (reply, _) = self.ask(caller, &group, Step::RetryDead(request)).await?;
+            Ok(v1::RetryDeadRecordsResponse {
+                records: reply.retried,
+                only_in_letters: reply.only_in_letters,
+            })
+        })
+    }
+
+    /// Serves DiscardDeadRecords.
+    pub fn discard_dead_records<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::DiscardDeadRecordsRequest,
+    ) -> CallFuture<'a, v1::DiscardDeadRecordsResponse> {
+        Box::pin(async move {
+            if request.all == request.offset.is_some() {
+                return Err(ApiError::invalid("all", "set either offset or all"));
+            }
+            check_selection(&self.context, &request.topic, request.partition, request.offset)?;
+            check_level(&self.context, "discarding dead records")?;
+            let group = request.group_id.clone();
+            let (reply, _) = self.ask(caller, &group, Step::DiscardDead(request)).await?;
+            Ok(v1::DiscardDeadRecordsResponse { records: reply.discarded })
+        })
+    }
+
+    /// The entry of one record in the list of dead records.
+    async fn find_dead(
+        &self,
+        caller: &Caller,
+        request: &v1::GetDeadRecordRequest,
+    ) -> Result<v1::DeadRecords, ApiError> {
+        let v1::GetDeadRecordRequest { group_id, topic, partition, offset } = request.clone();
+        let missing = format!("the queue lists no dead record at offset {offset} of {topic}-{partition}");
+        let after = v1::DeadRecords {
+            topic: topic.clone(),
+            partition,
+            last_offset: offset - 1,
+            ..Default::default()
+        };
+        let list = v1::ListDeadRecordsRequest { group_id, topic, page_size: Some(1), after: Some(after) };
+        let (mut page, _) = self.list_dead_records(caller, list).await?;
+        match page.ranges.pop().filter(|dead| dead.partition == partition && dead.offset == offset) {
+            Some(dead) => Ok(v1::DeadRecords { last_offset: offset, ..dead }),
+            None => Err(ApiError::new(ErrorCode::OffsetOutOfRange, missing).with_field("offset")),
+        }
+    }
+}
+
+/// Checks the fields that select dead records.
+pub fn check_selection(
+    context: &BrokerContext,
+    topic: &str,
+    partition: Option<i32>,
+    offset: Option<i64>,
+) -> Result<(), ApiError> {
+    let lacks_topic = partition.is_some() && topic.is_empty();
+    let lacks_partition = offset.is_some() && partition.is_none();
+    if lacks_topic || lacks_partition {
+        return Err(ApiError::invalid(
+            "partition",
+            "an offset needs its partition, and a partition its topic",
+        ));
+    }
+    if offset.is_some_and(i64::is_negative) {
+        return Err(ApiError::invalid("offset", "an offset is 0 or more"));
+    }
+    check::selection(context, topic, partition)
+}
+
+/// Checks that queues can store what has become of their dead letters.
+pub fn check_level(context: &BrokerContext, action: &str) -> Result<(), ApiError> {
+    if context.metadata.image().feature_level() >= REDRIVE_LEVEL {
+        return Ok(());
+    }
+    let message = format!(
+        "{action} needs feature level {REDRIVE_LEVEL}; raise it with: thalweg cluster features upgrade"
+    );
+    Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))
+}

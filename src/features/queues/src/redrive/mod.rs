@@ -1,0 +1,153 @@
+//! Writes dead letters to their topics again (ADR 57).
+//!
+//! ```text
+//!   start ─► read letters ─► claim at the coordinator ─► write copies ─► finish at the coordinator
+//!                 ▲                                                                  │
+//!                 └───────────────────── the client's next call ◄────────────────────┘
+//! ```
+
+mod plan;
+mod read;
+mod start;
+mod write;
+
+use crate::Queues;
+use crate::dead_calls::{check_level, check_selection};
+use plan::Plan;
+use read::Chunk;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_coordination::unexpected_reply;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_core::group::assignor::TopicIdPartition;
+use thalweg_core::metadata::TopicImage;
+use thalweg_core::{PartitionId, Retriable, TopicId};
+use thalweg_partition::errors::shutting_down;
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::queue_call::Step;
+use thalweg_proto::internal::v1::{ClaimLetters, FinishLetters, LettersReply, QueuedPartition};
+use thalweg_proto::v1::{RedriveDeadLettersRequest, RedriveDeadLettersResponse, RedrivePosition};
+use tokio::time::Instant;
+
+/// How long one call writes copies at most.
+const WRITE_TIME: Duration = Duration::from_secs(5);
+/// How long the broker tries to tell the coordinator what it has written, also after the call has ended.
+const FINISH_TIME: Duration = Duration::from_secs(60);
+/// The pause of a call that finds another redrive at work.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// One call of a redrive.
+struct Redrive {
+    queues: Arc<Queues>,
+    caller: Caller,
+    request: RedriveDeadLettersRequest,
+}
+
+impl Queues {
+    /// Serves RedriveDeadLetters.
+    pub fn redrive_dead_letters<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        mut request: RedriveDeadLettersRequest,
+    ) -> CallFuture<'a, RedriveDeadLettersResponse> {
+        Box::pin(async move {
+            check_selection(&self.context, &request.topic, request.partition, request.offset)?;
+            check_level(&self.context, "a redrive from the dead-letter topic")?;
+            let resume = request.resume.take();
+            let redrive = Redrive { queues: Arc::clone(self), caller: caller.clone(), request };
+            match resume {
+                None => redrive.start().await,
+                Some(position) => redrive.resume(position).await,
+            }
+        })
+    }
+}
+
+impl Redrive {
+    /// Handles the next letters of the first partition that has some left.
+    async fn resume(self, mut position: RedrivePosition) -> Result<RedriveDeadLettersResponse, ApiError> {
+        let topic = self.topic_of(&position)?;
+        let Some(index) = next_partition(&position) else { return Ok(RedriveDeadLettersResponse::default()) };
+        let offsets = position.next_offsets[index]..position.end_offsets[index];
+        let chunk = self.read(partition_of(&topic, index), offsets).await?;
+        // A task of its own, so that a client that goes away leaves no claims behind.
+        let sending = tokio::spawn(self.send(chunk, position.redrive_id));
+        let (response, next_offset) = sending.await.map_err(|_| shutting_down())??;
+        position.next_offsets[index] = next_offset;
+        Ok(RedriveDeadLettersResponse { resume: unless_complete(position), ..response })
+    }
+
+    /// Claims letters, writes them, and reports that. Also returns the offset at which the next call reads.
+    async fn send(
+        self,
+        chunk: Chunk,
+        redrive_id: u64,
+    ) -> Result<(RedriveDeadLettersResponse, i64), ApiError> {
+        let Chunk { partition, offsets, records, charge: _charge } = chunk;
+        let sent_end = self.sent_by_older_versions(&partition).await?;
+        let mut plan = Plan::new(partition.clone(), offsets.clone());
+        let letters = plan.select(records, &self.request, &self.caller.access);
+        let claim = ClaimLetters {
+            redrive_id,
+            partition: Some(partition),
+            letters: letters.iter().map(plan::reference).collect(),
+        };
+        let claimed = self.ask(&self.caller, Step::ClaimLetters(claim)).await?;
+        if claimed.is_busy {
+            tokio::time::sleep(BUSY_PAUSE).await;
+            return Ok((RedriveDeadLettersResponse::default(), offsets.start));
+        }
+        if claimed.states().count() != letters.len() {
+            return Err(unexpected_reply());
+        }
+        let copies = plan.decide(letters.into_iter().zip(claimed.states()), sent_end, &self.request);
+        let written = self.write(copies, &mut plan, self.caller.cap(Instant::now() + WRITE_TIME)).await;
+        let (finished, response) = if written.is_ok() { plan.complete() } else { plan.interrupted() };
+
+        let finish = Step::FinishLetters(FinishLetters { redrive_id, partitions: vec![finished] });
+        self.ask(&Caller::of_broker(Instant::now() + FINISH_TIME), finish).await?;
+        match written {
+            Ok(()) => Ok((response, offsets.end)),
+            Err(error) if response.records > 0 && error.retriable() != Retriable::No => {
+                Ok((response, offsets.start))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The dead-letter topic of a position that the client has sent.
+    fn topic_of(&self, position: &RedrivePosition) -> Result<Arc<TopicImage>, ApiError> {
+        let invalid = || ApiError::invalid("resume", "it does not fit the dead-letter topic; begin again");
+        let id = TopicId(position.topic_id[..].try_into().map_err(|_| invalid())?);
+        let topic = self.queues.context.metadata.image().topic_by_id(id).cloned().ok_or_else(invalid)?;
+        let resource = Resource::topic(topic.name.as_str());
+        self.caller.access.check_unnamed(Operation::Read, resource, "the dead-letter topic")?;
+        if position.next_offsets.len() != position.end_offsets.len() {
+            return Err(invalid());
+        }
+        Ok(topic)
+    }
+
+    async fn ask(&self, caller: &Caller, step: Step) -> Result<LettersReply, ApiError> {
+        let (reply, _) = self.queues.ask(caller, &self.request.group_id, step).await?;
+        reply.letters.ok_or_else(unexpected_reply)
+    }
+}
+
+fn partition_of(topic: &TopicImage, index: usize) -> QueuedPartition {
+    QueuedPartition::new(
+        &topic.name,
+        TopicIdPartition { topic: topic.id, partition: PartitionId(index as i32) },
+    )
+}
+
+/// The index of the first partition with letters left.
+fn next_partition(position: &RedrivePosition) -> Option<usize> {
+    position.next_offsets.iter().zip(&position.end_offsets).position(|(next, end)| next < end)
+}
+
+fn unless_complete(position: RedrivePosition) -> Option<RedrivePosition> {
+    next_partition(&position).is_some().then_some(position)
+}
