@@ -4,6 +4,7 @@ mod commands;
 mod conditions;
 mod faults;
 mod requests;
+mod times;
 
 pub use requests::batch_with_delays;
 

@@ -3,6 +3,7 @@
 use crate::broker_watch::watch_brokers;
 use crate::metadata::{AnswerVersion, Leader, MetadataCache, TopicMetadata};
 use crate::net::{Channels, Connector, TcpConnector};
+use crate::producer::Producers;
 use crate::proto::cluster_service_client::ClusterServiceClient;
 use crate::trace::Tracing;
 use crate::{ClientConfig, ClientError, ConfigError, proto};
@@ -49,6 +50,7 @@ struct Inner {
     broker_watch: OnceLock<AbortOnDrop>,
     /// Notified when the client gets a producer, reader or consumer. Then the address task starts at once.
     in_use: Arc<Notify>,
+    producers: Producers,
     /// The sentence about the first leader that could not be reached.
     forwarding: watch::Sender<Option<String>>,
 }
@@ -123,6 +125,7 @@ impl Client {
             tracing,
             broker_watch,
             in_use,
+            producers: Producers::default(),
             forwarding,
         };
         Ok(Client { inner: Arc::new(inner) })
@@ -144,6 +147,11 @@ impl Client {
         let broker_watch = tokio::spawn(watch_brokers(WeakClient(Arc::downgrade(&client.inner)), in_use));
         let _ = client.inner.broker_watch.set(AbortOnDrop(broker_watch.abort_handle()));
         Ok(client)
+    }
+
+    /// The producers that were made from this client or its clones.
+    pub(crate) fn producers(&self) -> &Producers {
+        &self.inner.producers
     }
 
     /// A part that reads or writes was made: the client keeps the brokers' addresses up to date from now on.

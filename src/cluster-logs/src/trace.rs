@@ -5,10 +5,15 @@ use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, TraceContextExt};
 pub use thalweg_client::trace::Tracing;
 use thalweg_client::trace::{TRACEPARENT, TRACESTATE, context_of, parse, parse_bytes, remote};
+use thalweg_core::batch::BatchIter;
+use thalweg_partition::replicas::{Partition, Role};
+use thalweg_partition::trace::AppendSpan;
 use thalweg_proto::v1::{self, produce_request::Payload};
 
 /// How many headers of a record are searched for a trace context.
 const MAX_LOOKED_AT: usize = 32;
+/// The most trace contexts that the span of one batch refers to.
+const MAX_CONTEXTS: usize = 128;
 
 /// The context in which to serve a unary Produce, if it differs from the current one.
 ///
@@ -55,6 +60,38 @@ pub fn current(tracing: &Tracing) -> Option<SpanContext> {
     })
 }
 
+/// Starts the span for the append of a batch that came without a trace context. The span continues the trace
+/// of the first sampled record, and is linked to those of the others.
+pub(crate) fn span_of_records(
+    partition: &Partition,
+    role: &Role,
+    batch: &[u8],
+    max_inflated_bytes: usize,
+) -> Option<AppendSpan> {
+    let tracing = partition.traces().tracing();
+    if !tracing.propagates() {
+        return None;
+    }
+    let mut contexts = of_batch(batch, max_inflated_bytes).into_iter();
+    let span = AppendSpan::begin(tracing, &contexts.next()?, partition, role)?;
+    contexts.for_each(|context| span.link(context));
+    Some(span)
+}
+
+/// The contexts of the first sampled records in a batch, which may be malformed.
+fn of_batch(bytes: &[u8], max_inflated_bytes: usize) -> Vec<SpanContext> {
+    let Some(Ok(batch)) = BatchIter::new(bytes).next() else { return Vec::new() };
+    let found = batch.walk_with_permit(&mut Vec::new(), max_inflated_bytes, |records| {
+        let sampled = records.map_while(Result::ok).filter_map(|record| {
+            context_of(record.headers.iter().take(MAX_LOOKED_AT).map(|header| (header.key, header.value)))
+        });
+        Ok(Vec::from_iter(sampled.take(MAX_CONTEXTS)))
+    });
+    let mut contexts = found.unwrap_or_default();
+    contexts.dedup();
+    contexts
+}
+
 /// Looks only at plain records, because the broker decodes them anyway. An encoded batch is not decoded for
 /// this.
 fn of_first_record(request: &v1::ProduceRequest) -> Option<SpanContext> {
@@ -68,6 +105,9 @@ mod tests {
     use super::*;
     use opentelemetry::global::BoxedTracer;
     use opentelemetry::trace::noop::NoopTracer;
+    use thalweg_core::Timestamp;
+    use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
+    use thalweg_core::compression::Compression;
 
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     const OTHER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -131,5 +171,18 @@ mod tests {
         }
         let plain = v1::ProduceStreamRequest { trace_context: None, ..told("") };
         assert_eq!(of_stream(&on(), &plain), parse(OTHER, ""));
+    }
+
+    #[test]
+    fn a_batch_has_the_contexts_of_its_sampled_records() {
+        let not_sampled = PARENT.replace("-01", "-00");
+        let mut builder = BatchBuilder::new(Compression::Lz4, 1 << 10);
+        for parent in [not_sampled.as_str(), OTHER, OTHER, "nonsense", PARENT] {
+            let header = Header { key: TRACEPARENT.as_bytes(), value: Some(parent.as_bytes()) };
+            builder.append(Timestamp(1), None, None, &[header]);
+        }
+        let batch = builder.finish(ProducerStamp::NONE);
+        assert_eq!(of_batch(&batch, 1 << 20), [OTHER, PARENT].map(|parent| parse(parent, "").unwrap()));
+        assert!(of_batch(&batch[..batch.len() - 1], 1 << 20).is_empty());
     }
 }

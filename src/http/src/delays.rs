@@ -1,4 +1,4 @@
-//! Delayed records: the parameters of a write, and the calls that list and cancel them.
+//! Delayed records: the parameters of a write, and the calls that list, reschedule and cancel them.
 
 use crate::error::HttpError;
 use crate::json_response;
@@ -6,11 +6,12 @@ use crate::query::{Query, parse_time};
 use crate::upstream::Upstream;
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
-use thalweg_core::units::parse_duration;
+use thalweg_core::units::{parse_duration, whole_millis};
 use thalweg_json::{delayed_json, delays_json};
 use thalweg_proto::v1;
 use thalweg_proto::v1::delay::Due;
 use thalweg_proto::v1::delay_service_client::DelayServiceClient;
+use thalweg_proto::v1::reschedule_delayed_records_request::Due as NewDue;
 use tonic::body::Body;
 
 fn delays(upstream: Upstream) -> DelayServiceClient<Upstream> {
@@ -19,23 +20,35 @@ fn delays(upstream: Upstream) -> DelayServiceClient<Upstream> {
 
 /// Takes the parameters `delay`, `deliver_at` and `delay_id` of a write.
 pub(crate) fn parse(query: &mut Query) -> Result<Option<v1::Delay>, HttpError> {
-    let millis = |text: &str| parse_duration(text).ok()?.as_nanos().div_ceil(1_000_000).try_into().ok();
+    let due = take_due(query)?;
+    let id = query.text("delay_id")?;
+    match due {
+        Some(_) => Ok(Some(v1::Delay { due, id })),
+        None if id.is_empty() => Ok(None),
+        None => Err(needs_one_time()),
+    }
+}
+
+/// Takes the parameters `delay` and `deliver_at`.
+fn take_due(query: &mut Query) -> Result<Option<Due>, HttpError> {
+    let millis = |text: &str| whole_millis(parse_duration(text).ok()?);
     let after = query.with("delay", "a time such as 500ms, 10m or 7d", millis)?;
     let expected = "a time like 2026-01-31T12:00:00Z, or milliseconds since 1970";
     let at = query.with("deliver_at", expected, |text| text.parse().ok().or_else(|| parse_time(text)))?;
-    let id = query.text("delay_id")?;
-    let due = match (after, at) {
-        (None, None) if id.is_empty() => return Ok(None),
-        (Some(millis), None) => Due::AfterMs(millis),
-        (None, Some(time)) => Due::AtMs(time),
-        _ => {
-            return Err(HttpError::invalid(
-                "a delayed write needs either delay or deliver_at",
-                "name exactly one of them",
-            ));
-        }
-    };
-    Ok(Some(v1::Delay { due: Some(due), id }))
+    if after.is_some() && at.is_some() {
+        return Err(needs_one_time());
+    }
+    Ok(after.map(Due::AfterMs).or(at.map(Due::AtMs)))
+}
+
+fn needs_one_time() -> HttpError {
+    HttpError::invalid("a delayed record needs either delay or deliver_at", "name exactly one of them")
+}
+
+/// Takes all parameters `id`.
+fn take_ids(query: &mut Query) -> Result<Vec<String>, HttpError> {
+    let ids = query.all("id").into_iter().map(|id| String::from_utf8(id.into())).collect::<Result<_, _>>();
+    ids.map_err(|_| HttpError::invalid("an id is not UTF-8", "encode it as UTF-8"))
 }
 
 /// Serves `GET /topics/NAME/delayed`.
@@ -73,10 +86,9 @@ pub(crate) async fn cancel(
     topic: &str,
     mut query: Query,
 ) -> Result<Response<Body>, HttpError> {
-    let ids = query.all("id").into_iter().map(|id| String::from_utf8(id.into())).collect::<Result<_, _>>();
     let request = v1::CancelDelayedRecordsRequest {
         topic: topic.to_owned(),
-        ids: ids.map_err(|_| HttpError::invalid("an id is not UTF-8", "encode it as UTF-8"))?,
+        ids: take_ids(&mut query)?,
         all: query.flag("all")?.unwrap_or(false),
         undeliverable: query.flag("undeliverable")?.unwrap_or(false),
         partition: query.number("partition")?,
@@ -84,4 +96,27 @@ pub(crate) async fn cancel(
     query.finish()?;
     let counts = delays(upstream).cancel_delayed_records(request).await?.into_inner();
     Ok(json_response(StatusCode::OK, &json!({"cancelled": counts.cancelled, "too_late": counts.too_late})))
+}
+
+/// Serves `PATCH /topics/NAME/delayed`.
+pub(crate) async fn reschedule(
+    upstream: Upstream,
+    topic: &str,
+    mut query: Query,
+) -> Result<Response<Body>, HttpError> {
+    let due = match take_due(&mut query)?.ok_or_else(needs_one_time)? {
+        Due::AfterMs(millis) => NewDue::AfterMs(millis),
+        Due::AtMs(time) => NewDue::AtMs(time),
+    };
+    let request = v1::RescheduleDelayedRecordsRequest {
+        topic: topic.to_owned(),
+        ids: take_ids(&mut query)?,
+        partition: query.number("partition")?,
+        due: Some(due),
+    };
+    query.finish()?;
+    let v1::RescheduleDelayedRecordsResponse { rescheduled, too_late, due_ms } =
+        delays(upstream).reschedule_delayed_records(request).await?.into_inner();
+    let answer = json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms});
+    Ok(json_response(StatusCode::OK, &answer))
 }

@@ -52,7 +52,10 @@ impl HttpError {
     pub(crate) fn renumbered(self, place_of: impl FnOnce(usize) -> Option<usize>) -> HttpError {
         let moved =
             self.error.record().and_then(|(index, why)| Some(ApiError::of_record(place_of(index)?, why)));
-        moved.map_or(self, HttpError::from)
+        match moved {
+            Some(moved) => ApiError { field: self.error.field, ..moved }.into(),
+            None => self,
+        }
     }
 
     /// Whether a write with this error may have happened.
@@ -122,7 +125,7 @@ impl From<ApiError> for HttpError {
             Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        HttpError { status, remedy: remedy(error.code, status), error: Box::new(error), allowed: None }
+        HttpError { status, remedy: remedy(&error, status), error: Box::new(error), allowed: None }
     }
 }
 
@@ -144,15 +147,13 @@ impl From<Status> for HttpError {
     }
 }
 
-fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
-    match (code, status) {
+fn remedy(error: &ApiError, status: StatusCode) -> &'static str {
+    match (error.code, status) {
         (ErrorCode::UnknownTopic, _) => {
             "list the topics with GET /topics, or create this one with PUT /topics/NAME"
         }
         (ErrorCode::UnknownPartition, _) => "GET /topics tells the number of partitions; the first one is 0",
-        (ErrorCode::UnknownGroup, _) => {
-            "list the groups with GET /groups, and the queues with: thalweg queue list"
-        }
+        (ErrorCode::UnknownGroup, _) => "list the groups with GET /groups, and the queues with GET /queues",
         (ErrorCode::LockLost, _) => {
             "go on with the next record; renew the lock of a long job with outcome=renew"
         }
@@ -162,6 +163,9 @@ fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
         (ErrorCode::OffsetConflict, _) => "read the records from the expected offset on, and decide again",
         (ErrorCode::DelayLimitReached, _) => {
             "see what waits with GET /topics/NAME/delayed, or raise the limit"
+        }
+        (ErrorCode::InvalidRecord, _) if error.field.as_deref() == Some("delay") => {
+            "name one delay or time, at most 366 days from now"
         }
         (ErrorCode::InvalidRecord, _) => "send JSON that fits the subject's schema, with encode=true",
         (ErrorCode::UnknownSubject | ErrorCode::UnknownSchema, _) => {

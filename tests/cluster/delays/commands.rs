@@ -6,7 +6,7 @@ use crate::http::Web;
 use crate::schemas::{numbered, register};
 use serde_json::{Value, json};
 
-fn header(record: &Value, name: &str) -> String {
+pub(super) fn header(record: &Value, name: &str) -> String {
     let found = record["headers"].as_array().unwrap().iter().find(|header| header["key"] == name);
     found.unwrap()["value"].as_str().unwrap().to_owned()
 }

@@ -2,6 +2,7 @@
 //!
 //! - A delayed record appears once, not before its time, and after those of its producer with the same time.
 //! - It does not appear after an abort or an answered cancellation. Otherwise it appears or still waits.
+//! - After an answered rescheduling, only its new time counts.
 //! - Of the conditional writes that expect the same end of the log, at most one is in it. Its answer is true.
 
 use super::anomaly::{Anomaly, Kind};
@@ -43,8 +44,10 @@ pub struct Delays {
     pub records: BTreeMap<Value, Delayed>,
     /// The records that a reader has got, each with the time.
     pub seen: Vec<(Value, i64)>,
-    /// The records that a cancellation has not found, although they were stored and not due.
+    /// The records that a cancellation or rescheduling has not found, although they were stored and not due.
     pub missed: Vec<Value>,
+    /// The time that each rescheduled record must have.
+    pub rescheduled: BTreeMap<Value, i64>,
     /// The conditional writes: the expected offset, and what the writer knows.
     pub conditions: BTreeMap<Value, (i64, Known)>,
     /// The state after all faults.
@@ -58,6 +61,8 @@ pub struct DelaysAtEnd {
     pub delivered: Vec<Value>,
     /// The records that still wait.
     pub waiting: Vec<Value>,
+    /// The times of the records that still wait.
+    pub waiting_until: BTreeMap<Value, i64>,
     /// The committed records of the conditional writes, with their offsets.
     pub written: Vec<(i64, Value)>,
 }
@@ -81,10 +86,17 @@ impl Delays {
                 _ => {}
             }
         }
-        self.missed.iter().for_each(|value| {
-            report(Kind::DeliveredAfterCancellation, *value, "was not found by its cancellation")
-        });
-        let Some(DelaysAtEnd { delivered, waiting, written }) = &self.end else { return found };
+        self.missed
+            .iter()
+            .for_each(|value| report(Kind::DeliveredAfterCancellation, *value, "was not found by its id"));
+        let Some(DelaysAtEnd { delivered, waiting, waiting_until, written }) = &self.end else {
+            return found;
+        };
+        for (value, due) in &self.rescheduled {
+            if waiting_until.get(value).is_some_and(|until| until != due) {
+                report(Kind::LostDelayed, *value, "was rescheduled, and waits for another time");
+            }
+        }
 
         let (mut present, mut last) = (BTreeSet::new(), BTreeMap::new());
         for value in delivered.iter().chain(waiting).chain(written.iter().map(|(_, value)| value)).copied() {
@@ -149,10 +161,12 @@ mod tests {
             records: (1..).map(Value).zip(states.map(record)).collect(),
             seen: vec![(Value(1), 100)],
             missed: Vec::new(),
+            rescheduled: [(Value(2), 100)].into(),
             conditions: conditions.map(|(value, expected, known)| (Value(value), (expected, known))).into(),
             end: Some(DelaysAtEnd {
                 delivered: vec![Value(1)],
                 waiting: vec![Value(2)],
+                waiting_until: [(Value(2), 100)].into(),
                 written: vec![(0, Value(10)), (3, Value(12))],
             }),
         };
@@ -166,6 +180,7 @@ mod tests {
         assert_eq!(kinds(|_, end| end.delivered.push(Value(3))), []);
         assert_eq!(kinds(|delays, _| delays.seen.push((Value(2), 99))), [Kind::Early]);
         assert_eq!(kinds(|delays, _| delays.missed.push(Value(2))), [Kind::DeliveredAfterCancellation]);
+        assert_eq!(kinds(|_, end| end.waiting_until = [(Value(2), 900)].into()), [Kind::LostDelayed]);
         assert_eq!(kinds(|_, end| end.waiting.clear()), [Kind::LostDelayed]);
         assert_eq!(kinds(|_, end| end.delivered.push(Value(2))), [Kind::DoubledDelayed]);
         assert_eq!(kinds(|_, end| std::mem::swap(&mut end.delivered, &mut end.waiting)), [Kind::Reordered]);

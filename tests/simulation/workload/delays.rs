@@ -1,4 +1,4 @@
-//! Writes and cancels delayed records with the SDK, in transactions, and with Kafka's protocol.
+//! Writes, reschedules and cancels delayed records with the SDK, in transactions, and with Kafka's protocol.
 
 use super::api::{Api, call};
 use super::conditions::{self, COUNTER};
@@ -108,7 +108,7 @@ fn record(partition: i32, bytes: &[u8]) -> Record<'_> {
     Record::new(LATER.name).partition(partition).value(bytes).timestamp(Timestamp(1))
 }
 
-/// Sends a few records with the same time or delay, again and again, and cancels some.
+/// Sends a few records with the same time or delay, again and again, and cancels or reschedules some.
 async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
     let (mut dice, process, api) =
         (run_state.dice(), run_state.process(), Rc::new(Api::new(&bootstrap, index)));
@@ -126,6 +126,8 @@ async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
         }
     };
     let mut outcomes = tokio::task::JoinSet::new();
+    // By then, `sets_aside` has its final value.
+    sleep(PAUSE).await;
     while run_state.phase() < Phase::Finish {
         sleep(dice.time(Duration::ZERO, 2 * PAUSE)).await;
         let (partition, millis, is_exact) =
@@ -133,34 +135,96 @@ async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
         let due = wall_millis() + millis.cast_signed();
         let delay =
             if is_exact { Delay::at(Timestamp(due)) } else { Delay::after(Duration::from_millis(millis)) };
+        // A topic that is restored from its data alone has no settings, and would ignore the header.
+        if dice.chance(30) && !run_state.sets_aside.get() {
+            let value = invoke(&run_state, process, partition, due, false);
+            let bytes = encode(value, 40);
+            let text = millis.to_string();
+            let headers = [Header { key: AFTER_HEADER.as_bytes(), value: Some(text.as_bytes()) }];
+            if let Ok(delivery) = producer.send(record(partition, &bytes).headers(&headers)).await {
+                let run_state = Rc::clone(&run_state);
+                outcomes.spawn_local(async move {
+                    if delivery.await.is_ok() {
+                        note(&run_state, value, Known::Counts);
+                    }
+                });
+            }
+        }
         for _ in 0..dice.between(1, 5) {
             let value = invoke(&run_state, process, partition, due, is_exact);
             let (id, bytes) = (value.0.to_string(), encode(value, 40));
             let Ok(delivery) = producer.send_delayed(record(partition, &bytes), delay.id(&id)).await else {
                 continue;
             };
-            // Many cancellations meet the delivery.
-            let cancel_at = match dice.below(10) {
-                0 => Some(0),
-                1 | 2 if millis < SHORT_MS => Some(due + dice.below(60).cast_signed()),
+            // Many changes meet the delivery.
+            let change_at = match dice.below(10) {
+                0 | 1 => Some(0),
+                2..6 if millis < SHORT_MS => Some(due + dice.below(60).cast_signed()),
                 _ => None,
             };
+            let new_delay = dice.chance(60).then(|| some_delay(&mut dice));
+            let cancels = new_delay.is_none() || dice.chance(20);
             let (run_state, api) = (Rc::clone(&run_state), Rc::clone(&api));
             outcomes.spawn_local(async move {
                 let Ok(_) = delivery.await else { return };
                 note(&run_state, value, Known::Counts);
-                let Some(at) = cancel_at else { return };
+                let Some(at) = change_at else { return };
                 sleep(Duration::from_millis((at - wall_millis()).try_into().unwrap_or(0))).await;
-                match cancel(&api, value).await {
-                    Ok(counts) if counts.cancelled > 0 => note(&run_state, value, Known::Cancelled),
-                    Ok(_) if wall_millis() < due => run_state.delays.borrow_mut().missed.push(value),
-                    Ok(_) => {}
-                    Err(_) => note(&run_state, value, Known::Nothing),
-                }
+                let rescheduling = async {
+                    if let Some(millis) = new_delay {
+                        reschedule(&run_state, &api, value, millis, cancels).await;
+                    }
+                };
+                let cancellation = async {
+                    if cancels {
+                        cancel_and_note(&run_state, &api, value).await;
+                    }
+                };
+                tokio::join!(rescheduling, cancellation);
             });
         }
     }
     outcomes.join_all().await;
+}
+
+/// Moves a record to so many milliseconds from now, and notes what the answer promises.
+async fn reschedule(run_state: &RunState, api: &Api, value: Value, millis: u64, may_be_cancelled: bool) {
+    let new_due = wall_millis() + millis.cast_signed();
+    // Without an answer, the record may have either time.
+    run_state.delays.borrow_mut().records.entry(value).and_modify(|record| {
+        record.due = record.due.min(new_due);
+        record.is_exact = false;
+    });
+    let request = v1::RescheduleDelayedRecordsRequest {
+        topic: LATER.name.to_owned(),
+        ids: vec![value.0.to_string()],
+        partition: None,
+        due: Some(v1::reschedule_delayed_records_request::Due::AtMs(new_due)),
+    };
+    let Ok(counts) = call!(api, delays.reschedule_delayed_records(request)) else { return };
+    if counts.rescheduled > 0 {
+        let mut delays = run_state.delays.borrow_mut();
+        delays.records.entry(value).and_modify(|record| record.due = new_due);
+        delays.rescheduled.insert(value, new_due);
+    } else if !may_be_cancelled {
+        note_not_found(run_state, value);
+    }
+}
+
+async fn cancel_and_note(run_state: &RunState, api: &Api, value: Value) {
+    match cancel(api, value).await {
+        Ok(counts) if counts.cancelled > 0 => note(run_state, value, Known::Cancelled),
+        Ok(_) => note_not_found(run_state, value),
+        Err(_) => note(run_state, value, Known::Nothing),
+    }
+}
+
+/// Notes that a call could not change a record. That is wrong unless the record is due.
+fn note_not_found(run_state: &RunState, value: Value) {
+    let mut delays = run_state.delays.borrow_mut();
+    if wall_millis() < delays.records[&value].due {
+        delays.missed.push(value);
+    }
 }
 
 async fn cancel(api: &Api, value: Value) -> Result<v1::CancelDelayedRecordsResponse, ApiError> {
@@ -340,11 +404,11 @@ async fn at_end(api: &Api) -> Result<Option<DelaysAtEnd>, ApiError> {
         if page.records.iter().any(|one| one.due_ms < wall_millis() + 2 * SHORT_MS.cast_signed()) {
             return Ok(None);
         }
-        end.waiting.extend(
-            page.records
-                .iter()
-                .map(|one| decode(one.record.as_ref().and_then(|record| record.value.as_deref()))),
-        );
+        for one in &page.records {
+            let value = decode(one.record.as_ref().and_then(|record| record.value.as_deref()));
+            end.waiting.push(value);
+            end.waiting_until.insert(value, one.due_ms);
+        }
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
             break;

@@ -61,6 +61,14 @@ impl DelayShardService for DelayShard {
         Ok(Response::new(self.delays.cancel_in_shard(request.into_inner(), until).await?))
     }
 
+    async fn reschedule_in_shard(
+        &self,
+        request: Request<internal::RescheduleInShardRequest>,
+    ) -> Result<Response<internal::RescheduleInShardResponse>, Status> {
+        let until = until(&request);
+        Ok(Response::new(self.delays.reschedule_in_shard(request.into_inner(), until).await?))
+    }
+
     async fn append_due(
         &self,
         request: Request<internal::AppendDueRequest>,

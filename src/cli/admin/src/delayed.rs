@@ -1,12 +1,15 @@
-//! `thalweg delayed`: counts, lists and cancels delayed records.
+//! `thalweg delayed`: counts, lists, reschedules and cancels delayed records.
 
 use serde_json::{Value, json};
-use thalweg_cli_args::delays::{DelayedArgs, DelayedCommand};
+use thalweg_cli_args::delays::{DelayedArgs, DelayedCommand, RescheduleArgs};
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_common::time::now;
+use thalweg_client::proto::reschedule_delayed_records_request::Due;
 use thalweg_client::{Admin, Client, proto};
+use thalweg_core::units::whole_millis;
 use thalweg_json::{delayed_json, delays_json};
 
 /// The most records of one page.
@@ -28,6 +31,7 @@ pub async fn run(global: &Global, args: DelayedArgs) -> Result<(), CliError> {
             };
             list(global, &client.admin(), request, if limit == 0 { usize::MAX } else { limit }).await
         }
+        DelayedCommand::Reschedule(args) => reschedule(global, &client.admin(), args).await,
         DelayedCommand::Cancel { topic, ids, all, undeliverable } => {
             let request =
                 proto::CancelDelayedRecordsRequest { topic, ids, all, undeliverable, partition: None };
@@ -46,6 +50,25 @@ pub async fn run(global: &Global, args: DelayedArgs) -> Result<(), CliError> {
                 _ => print_line(&format!("cancelled: {cancelled}; already being delivered: {too_late}")),
             }
         }
+    }
+}
+
+async fn reschedule(global: &Global, admin: &Admin, args: RescheduleArgs) -> Result<(), CliError> {
+    let RescheduleArgs { topic, ids, delay, deliver_at, partition } = args;
+    let after = delay.map(|delay| Due::AfterMs(whole_millis(delay).unwrap_or(u64::MAX)));
+    let at = deliver_at.map(|moment| Due::AtMs(moment.resolve(now()).as_millis()));
+    let request = proto::RescheduleDelayedRecordsRequest { topic, ids, partition, due: after.or(at) };
+    let response = admin.reschedule_delayed_records(&request).await;
+    let proto::RescheduleDelayedRecordsResponse { rescheduled, too_late, due_ms } =
+        response.map_err(|error| refused(error, Some(&request.topic)))?;
+    let moved = format!("rescheduled to {}: {rescheduled}", time(due_ms));
+    match (global.output, rescheduled, too_late) {
+        (OutputFormat::Json, ..) => {
+            print_json(&json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms}))
+        }
+        (_, 0, 0) => print_line("rescheduled: 0; no such record waits"),
+        (_, _, 0) => print_line(&moved),
+        _ => print_line(&format!("{moved}; already being delivered: {too_late}")),
     }
 }
 

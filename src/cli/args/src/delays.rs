@@ -2,6 +2,9 @@
 
 use clap::builder::FalseyValueParser;
 use clap::{ArgGroup, Args, Subcommand};
+use std::time::Duration;
+use thalweg_cli_common::time::Moment;
+use thalweg_core::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct DelayedArgs {
@@ -31,6 +34,8 @@ pub enum DelayedCommand {
         #[arg(long, env = "THALWEG_DELAYED_LIMIT", value_name = "N", default_value_t = 20)]
         limit: usize,
     },
+    /// Give waiting records a new time
+    Reschedule(RescheduleArgs),
     /// Cancel records that wait
     #[command(group(ArgGroup::new("which").required(true)), after_help = "Examples:
   thalweg delayed cancel reminders order-7           all records with this id
@@ -48,4 +53,25 @@ pub enum DelayedCommand {
         #[arg(long, env = "THALWEG_DELAYED_UNDELIVERABLE", value_parser = FalseyValueParser::new(), group = "which")]
         undeliverable: bool,
     },
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("due").required(true)), after_help = "Examples:
+  thalweg delayed reschedule reminders order-7 --delay 2h   two hours from now
+  thalweg delayed reschedule reminders order-7 --delay 0s   at once")]
+pub struct RescheduleArgs {
+    /// Name of the topic
+    pub topic: String,
+    /// Ids of the records
+    #[arg(value_name = "ID", required = true)]
+    pub ids: Vec<String>,
+    /// Deliver the records this long from now, such as 10m. At most 366d
+    #[arg(long, env = "THALWEG_DELAY", value_name = "TIME", value_parser = parse_duration, group = "due")]
+    pub delay: Option<Duration>,
+    /// Deliver the records at this time: RFC 3339 (2026-01-31T12:00:00Z), or milliseconds since 1970
+    #[arg(long, env = "THALWEG_DELIVER_AT", value_name = "T", group = "due")]
+    pub deliver_at: Option<Moment>,
+    /// Move only the records of this partition
+    #[arg(short, long, env = "THALWEG_DELAYED_PARTITION", value_name = "P")]
+    pub partition: Option<i32>,
 }

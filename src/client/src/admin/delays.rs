@@ -3,7 +3,10 @@
 use super::Admin;
 use crate::client::MAX_CONTROL_MESSAGE;
 use crate::proto::delay_service_client::DelayServiceClient;
-use crate::{ClientError, proto};
+use crate::proto::reschedule_delayed_records_request::Due as NewDue;
+use crate::{ClientError, Delay, proto};
+use thalweg_core::delay::Due;
+use thalweg_proto::ApiError;
 
 impl Admin {
     /// Counts the delayed records of a topic. With `None`: of each topic that has any.
@@ -32,6 +35,8 @@ impl Admin {
 
     /// Cancels all delayed records of a topic that have one of these ids. If an attempt fails and is repeated, the answer
     /// does not count what that attempt has cancelled.
+    ///
+    /// The call first waits for the records that this client's producers have sent to the topic.
     pub async fn cancel_delayed(
         &self,
         topic: &str,
@@ -51,9 +56,50 @@ impl Admin {
         &self,
         request: &proto::CancelDelayedRecordsRequest,
     ) -> Result<proto::CancelDelayedRecordsResponse, ClientError> {
+        self.client.producers().flush_topic(&request.topic).await;
         self.client
             .call(|channel| async move {
                 DelayServiceClient::new(channel).cancel_delayed_records(request.clone()).await
+            })
+            .await
+    }
+
+    /// Gives a new time to all delayed records of a topic that have one of these ids. Each record is still
+    /// delivered once. The records keep their ids, so `to` must have none.
+    ///
+    /// The call first waits for the records that this client's producers have sent to the topic.
+    pub async fn reschedule_delayed(
+        &self,
+        topic: &str,
+        ids: impl IntoIterator<Item = impl Into<String>>,
+        to: Delay<'_>,
+    ) -> Result<proto::RescheduleDelayedRecordsResponse, ClientError> {
+        if to.id.is_some() {
+            let error = ApiError::invalid("id", "a rescheduled record keeps its id");
+            return Err(ClientError::Refused(Box::new(error)));
+        }
+        let due = match to.due {
+            Due::After(millis) => NewDue::AfterMs(millis),
+            Due::At(time) => NewDue::AtMs(time.as_millis()),
+        };
+        let request = proto::RescheduleDelayedRecordsRequest {
+            topic: topic.to_owned(),
+            ids: ids.into_iter().map(Into::into).collect(),
+            partition: None,
+            due: Some(due),
+        };
+        self.reschedule_delayed_records(&request).await
+    }
+
+    /// Like [`reschedule_delayed`](Self::reschedule_delayed), with all choices of the API.
+    pub async fn reschedule_delayed_records(
+        &self,
+        request: &proto::RescheduleDelayedRecordsRequest,
+    ) -> Result<proto::RescheduleDelayedRecordsResponse, ClientError> {
+        self.client.producers().flush_topic(&request.topic).await;
+        self.client
+            .call(|channel| async move {
+                DelayServiceClient::new(channel).reschedule_delayed_records(request.clone()).await
             })
             .await
     }

@@ -15,8 +15,8 @@ use thalweg_core::{PartitionId, Timestamp, TopicName};
 /// When a record is due, at most 366 days from now, and the id by which it can be cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delay<'a> {
-    due: Due,
-    id: Option<&'a str>,
+    pub(crate) due: Due,
+    pub(crate) id: Option<&'a str>,
 }
 
 impl<'a> Delay<'a> {
@@ -37,6 +37,11 @@ impl<'a> Delay<'a> {
     #[must_use]
     pub fn id(self, id: &'a str) -> Delay<'a> {
         Delay { id: Some(id), ..self }
+    }
+
+    /// The id that the record gets, unless the broker makes one: the chosen id, or else its message id.
+    fn id_for(self, record: &ProducerRecord<'_>) -> Option<String> {
+        self.id.or(record.message_id().ok().flatten()).map(str::to_owned)
     }
 
     /// Checks the delay, so that one record does not make the broker refuse a batch.
@@ -107,8 +112,9 @@ impl Producer {
         record: impl Into<ProducerRecord<'a>>,
         delay: Delay<'_>,
     ) -> Result<DelayedDelivery, SendError> {
-        let delivery = self.send_with_delay(record.into(), delay, None).await?;
-        Ok(DelayedDelivery { delivery, chosen: delay.id.map(str::to_owned) })
+        let record = record.into();
+        let delivery = self.send_with_delay(record, delay, None).await?;
+        Ok(DelayedDelivery { delivery, chosen: delay.id_for(&record) })
     }
 
     /// Sends a record like [`send_delayed`](Self::send_delayed), and calls `callback` with its outcome: see
@@ -119,11 +125,12 @@ impl Producer {
         delay: Delay<'_>,
         callback: impl FnOnce(Result<DelayedRecord, DeliveryError>) + Send + 'static,
     ) -> Result<(), SendError> {
-        let chosen = delay.id.map(str::to_owned);
+        let record = record.into();
+        let chosen = delay.id_for(&record);
         let callback: Callback = Box::new(move |outcome, id| {
             callback(outcome.map(|stored| DelayedRecord::new(stored, chosen.or(id))))
         });
-        self.send_with_delay(record.into(), delay, Some(callback)).await.map(drop)
+        self.send_with_delay(record, delay, Some(callback)).await.map(drop)
     }
 
     async fn send_with_delay(

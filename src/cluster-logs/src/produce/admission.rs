@@ -13,7 +13,7 @@
 
 use super::conflict::Conflict;
 use super::fence::{Writer, check_owner, refuse_internal};
-use super::{Writes, delayed};
+use super::{Writes, delay_headers};
 use crate::CallFuture;
 use crate::access::producer_of_batch;
 use crate::caller::{Access, Caller};
@@ -21,6 +21,7 @@ use crate::hooks::{EarlyMarkers, JoinMode};
 use crate::local::LocalBroker;
 use crate::local::acks::{acknowledged, timed_out};
 use crate::logs::PartitionRef;
+use crate::trace::span_of_records;
 use crate::transaction::Transaction;
 use bytes::Bytes;
 use opentelemetry::trace::SpanContext;
@@ -32,7 +33,7 @@ use thalweg_core::{ErrorCode, Moment, Offset, Timestamp};
 use thalweg_partition::append::{
     Acks, AppendOptions, BatchToAppend, SequenceRules, Write, append_batch, append_valid,
 };
-use thalweg_partition::replicas::Partition;
+use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::trace::AppendSpan;
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::v1::produce_request::Payload;
@@ -205,6 +206,27 @@ impl Admitted<'_> {
     pub fn now(&self) -> Timestamp {
         self.now
     }
+
+    /// Whether the write came over Kafka's protocol.
+    pub(super) fn is_from_kafka(&self) -> bool {
+        matches!(self.rules, SequenceRules::Kafka { .. } | SequenceRules::SharedEpoch(_))
+    }
+
+    /// Starts the span of the append, if the write is traced. Kafka's requests have no trace context, but
+    /// their records may have.
+    pub(super) fn begin_span(
+        &self,
+        partition: &Partition,
+        role: &Role,
+        batch: &[u8],
+        max_inflated_bytes: usize,
+    ) -> Option<AppendSpan> {
+        if self.is_from_kafka() {
+            return span_of_records(partition, role, batch, max_inflated_bytes);
+        }
+        let parent = self.trace?;
+        AppendSpan::begin(partition.traces().tracing(), parent, partition, role)
+    }
 }
 
 /// The reason why nothing was appended.
@@ -230,18 +252,19 @@ pub fn append(
     bytes: Bytes,
     admitted: Admitted<'_>,
 ) -> Result<Write, Refusal> {
-    let Admitted { acks, field, rules, joined, expected, trace, now } = admitted;
+    let Admitted { acks, field, rules, joined, expected, now, .. } = admitted;
     let engine = &writes.local.engine;
     let at = partition.topic_partition();
     let Some(role) = partition.leading() else {
         // The leadership moved after the lookup. This error names the new leader.
         return Err(engine.not_led_here(at.topic.as_str(), at.partition.get()).into());
     };
-    let span =
-        trace.and_then(|parent| AppendSpan::begin(partition.traces().tracing(), parent, partition, &role));
-    let span = span.as_ref();
     let max_inflated_bytes = writes.local.config.limits.max_inflated_bytes;
-    let batch = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, expected, span };
+    let span = admitted.begin_span(partition, &role, &bytes, max_inflated_bytes);
+    let span = span.as_ref();
+    let dedup = Some(&**engine);
+    let batch =
+        BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, expected, span, dedup };
     let now = Moment { wall: now, steady: engine.clock.steady() };
     engine.bulk_reads.wrote(at.topic.as_str());
     append_batch(partition, &role, batch, now).map_err(|error| {
@@ -264,10 +287,10 @@ pub async fn append_or_delay(
     admitted: Admitted<'_>,
     transactional_id: &str,
 ) -> Result<Write, ApiError> {
-    if delayed::allows_headers(writes, partition.topic_partition().topic.as_str()) {
+    if delay_headers::are_allowed(writes, partition.topic_partition().topic.as_str()) {
         // Boxed, so that the writes to other topics do not carry its state.
-        return Box::pin(delayed::append_with_headers(writes, partition, bytes, admitted, transactional_id))
-            .await;
+        let appending = Box::pin(delay_headers::append(writes, partition, bytes, admitted, transactional_id));
+        return appending.await.map(|split| split.write);
     }
     append(writes, partition, bytes, admitted).map_err(|refusal| refusal.error)
 }
@@ -295,7 +318,10 @@ fn append_without_limits(engine: &Engine, to: &PartitionRef, batch: Bytes) -> Re
     if let Some(codec) = role.settings.compression {
         batch = batch.recompressed(codec, &limits).map_err(of_batch)?;
     }
-    append_valid(&partition, &role, &batch, AppendOptions::OWN, engine.clock.moment())
+    let span = span_of_records(&partition, &role, batch.bytes(), limits.max_inflated_bytes);
+    let options = AppendOptions { span: span.as_ref(), ..AppendOptions::OWN };
+    append_valid(&partition, &role, &batch, options, engine.clock.moment())
+        .inspect_err(|error| span.iter().for_each(|span| span.refused(error)))
 }
 
 /// The error of an append for the client.

@@ -187,13 +187,18 @@ pub fn stable_hash(parts: &[&[u8]]) -> u64 {
 
 /// Checks that all brokers know delays and conditions. An older one would ignore them.
 pub fn check_delays_level(engine: &Engine) -> Result<(), ApiError> {
+    check_level(engine, DELAYS_LEVEL, "delayed records and conditional writes")
+}
+
+/// Checks that the cluster has the feature level that `what` needs. `what` is a plural.
+pub fn check_level(engine: &Engine, needed: u16, what: &str) -> Result<(), ApiError> {
     let level = engine.metadata.image().feature_level();
-    if level >= DELAYS_LEVEL {
+    if level >= needed {
         return Ok(());
     }
     let message = format!(
-        "delayed records and conditional writes need feature level {DELAYS_LEVEL}, and the cluster is at level {level}; when \
-         every process is new enough, raise it: thalweg cluster features upgrade"
+        "{what} need feature level {needed}, and the cluster is at level {level}; when every process is new \
+         enough, raise it: thalweg cluster features upgrade"
     );
     Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))
 }

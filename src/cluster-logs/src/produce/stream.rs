@@ -13,6 +13,8 @@
 
 use super::admission::{self, Refusal, Validated};
 use super::conflict::Conflict;
+use super::delay_headers::request::has_delay_headers;
+use super::delay_headers::running::{Finished, HeaderWrites};
 use super::delayed;
 use super::fence::Writer;
 use super::join_queue::{Answered, JoinQueue, Key, Waiting};
@@ -96,7 +98,7 @@ type Answer = Result<v1::ProduceResponse, ApiError>;
 enum Outcome {
     /// It waits for the transaction's coordinator.
     Joining,
-    /// Its answer comes from `later`.
+    /// Its answer comes from `later` or `header_writes`.
     Running,
     Appended(AppendedRequest),
     Answered(Answer),
@@ -123,7 +125,8 @@ struct ProduceStream {
     later: FuturesUnordered<BoxFuture<'static, (u64, Answer)>>,
     // The delayed writes to one partition are made one after the other.
     turns: HashMap<Key, Arc<Mutex<()>>>,
-    // A request without a transaction that waits until earlier requests for its partition are appended.
+    header_writes: HeaderWrites,
+    // A request that waits until earlier requests for its partition are appended.
     held: Option<(v1::ProduceStreamRequest, Validated)>,
     pending: VecDeque<Pending>,
     // The number of the first pending request.
@@ -155,6 +158,7 @@ impl ProduceStream {
             commits: StreamCommits::new(access),
             later: FuturesUnordered::new(),
             turns: HashMap::new(),
+            header_writes: HeaderWrites::default(),
             held: None,
             pending: VecDeque::new(),
             first_number: 0,
@@ -185,12 +189,14 @@ impl ProduceStream {
                 return Some(Ok(ack));
             }
             if let Some((held, validated)) = self.held.take_if(|(held, _)| {
-                !held.produce.as_ref().is_some_and(|produce| self.joins.is_ahead(produce))
+                !held.produce.as_ref().is_some_and(|produce| {
+                    self.joins.is_ahead(produce) || self.header_writes.is_ahead(produce)
+                })
             }) {
                 self.handle_request(held, validated);
                 continue;
             }
-            if self.pending.is_empty() {
+            if self.pending.is_empty() && self.header_writes.is_empty() {
                 match std::mem::replace(&mut self.stage, Stage::Done) {
                     Stage::Draining(end) => return end.err().map(Err),
                     Stage::Done => return None,
@@ -238,6 +244,9 @@ impl ProduceStream {
             }
             answered = self.joins.answered(), if !self.joins.is_empty() => self.handle_answered(answered),
             Some((number, answer)) = self.later.next() => self.set_outcome(number, Outcome::Answered(answer), Vec::new()),
+            Some(finished) = self.header_writes.next_finished(), if !self.header_writes.is_empty() => {
+                self.finish_with_headers(finished);
+            }
             message = self.inbound.next(), if wanted && room && pause.is_zero() => self.handle_message(message),
             // No more requests are there at the moment, so one call can be sent for all of their partitions.
             () = std::future::ready(()), if self.joins.has_next_call() => self.joins.send(&self.writes),
@@ -289,12 +298,17 @@ impl ProduceStream {
         if produce.delay.is_some() {
             return self.handle_delayed(correlation_id, produce, validated);
         }
-        if produce.transactional_id.is_empty() && self.joins.is_ahead(&produce) {
+        let has_headers = has_delay_headers(&self.writes, &produce);
+        let uses_join_queue = !produce.transactional_id.is_empty() && !has_headers;
+        if self.header_writes.is_ahead(&produce) || (!uses_join_queue && self.joins.is_ahead(&produce)) {
             self.held = Some((v1::ProduceStreamRequest { produce: Some(produce), ..request }, validated));
             return;
         }
         let bytes = weight(&produce);
         let valid = ValidRequest { request: produce, validated, trace: caller };
+        if has_headers {
+            return self.start_with_headers(correlation_id, valid, bytes);
+        }
         if let Some(transaction) = transaction_of(&valid.request) {
             self.handle_transactional(correlation_id, valid, transaction, bytes);
             return;
@@ -336,6 +350,28 @@ impl ProduceStream {
             let _turn = tokio::task::unconstrained(turn.lock()).await;
             (number, delayed::write(&writes, request, validated, authorized, until).await)
         }));
+    }
+
+    /// Starts a request in which headers delay records.
+    fn start_with_headers(&mut self, correlation_id: u64, valid: ValidRequest, bytes: usize) {
+        let until = time_limit(&valid.request);
+        let has_answer = !has_no_answer(&valid.request);
+        let number = has_answer.then(|| self.push_unfinished(correlation_id, Outcome::Running, until, bytes));
+        self.header_writes.start(
+            Arc::clone(&self.writes),
+            self.appender.writer.clone(),
+            valid,
+            number,
+            until,
+        );
+    }
+
+    fn finish_with_headers(&mut self, finished: Finished) {
+        match (finished.number, finished.outcome) {
+            (Some(number), outcome) => self.finish(number, outcome),
+            (None, Err(error)) => tracing::debug!(%error, "a produce request without acks was refused"),
+            (None, Ok(_)) => {}
+        }
     }
 
     /// Answers a request with its conflict when that is certain.
@@ -433,7 +469,7 @@ impl ProduceStream {
         }
     }
 
-    /// Sets the outcome of a request that has waited for the coordinator.
+    /// Sets the outcome of a request that has waited for the coordinator or for a shard.
     fn finish(&mut self, number: u64, outcome: Result<AppendedRequest, ApiError>) {
         let registrations = self.register(&outcome);
         self.set_outcome(number, outcome.into(), registrations);
@@ -541,6 +577,7 @@ pub fn opened(writes: &Writes) -> v1::ProduceStreamResponse {
         accepts_commits: true,
         accepts_next_transaction: true,
         accepts_delays_and_conditions: true,
+        accepts_message_ids: true,
     };
     v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Opened(opened)) }
 }

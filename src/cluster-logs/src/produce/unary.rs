@@ -1,6 +1,7 @@
 //! The unary Produce: appends the records, waits for the acks and answers.
 
 use super::admission::{self, Refusal, Validated};
+use super::delay_headers::request::{self as with_headers, has_delay_headers};
 use super::fence::Writer;
 use super::join_span::JoinSpan;
 use super::request::{DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
@@ -97,9 +98,13 @@ async fn append(
     let until =
         Instant::now() + ProduceOptions::of(&request).map_or(DEFAULT_TIMEOUT, |options| options.timeout);
     let until = deadline.map_or(until, |deadline| until.min(deadline));
-    let mut appender = Appender::new(writer);
     let transaction = transaction_of(&request);
     let request = ValidRequest { request, validated, trace: caller };
+    if has_delay_headers(writes, &request.request) {
+        // Boxed, so that other writes do not carry its state.
+        return Box::pin(with_headers::write(writes, writer, request, until)).await;
+    }
+    let mut appender = Appender::new(writer);
     let appended = match transaction {
         Some(transaction) => append_in(writes, &mut appender, &transaction, request, until).await,
         None => appender.append(writes, request, false),

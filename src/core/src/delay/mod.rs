@@ -9,6 +9,7 @@
 //! A [`Shard`] is built only from the batches of its log, when it is loaded and after each append.
 
 mod clock;
+mod message_ids;
 mod request;
 mod shard;
 pub mod stored;
@@ -17,9 +18,10 @@ mod tests;
 mod waiting;
 
 pub use clock::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
+pub use message_ids::{IdDigest, IdStatus, RecentIds};
 pub use request::{
     AFTER_HEADER, AT_HEADER, DUE_HEADER, Delay, DelayError, Due, ID_HEADER, MAX_DELAY_MS, MAX_ID_BYTES,
-    id_prefix,
+    TIMESTAMP_HEADER, id_prefix,
 };
 pub use shard::{MAX_SHARD_MEMORY, SequenceFault, Shard};
 pub use waiting::Waiting;

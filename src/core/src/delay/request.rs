@@ -14,6 +14,8 @@ pub const AT_HEADER: &str = "thalweg-deliver-at";
 pub const ID_HEADER: &str = "thalweg-delay-id";
 /// The header of a delivered record that tells when it was due, in milliseconds since the Unix epoch.
 pub const DUE_HEADER: &str = "thalweg-due-ms";
+/// The header of a delivered record with the timestamp that its producer gave it.
+pub const TIMESTAMP_HEADER: &str = "thalweg-timestamp-ms";
 
 /// The longest delay in milliseconds: 366 days.
 pub const MAX_DELAY_MS: u64 = 366 * 86_400_000;
@@ -84,16 +86,23 @@ impl<'a> Delay<'a> {
 
     /// Whether the header is one of those that delay a record, or that a delivery adds.
     pub fn is_own(header: &Header<'_>) -> bool {
-        [AFTER_HEADER, AT_HEADER, ID_HEADER, DUE_HEADER].iter().any(|name| header.key == name.as_bytes())
+        let names = [AFTER_HEADER, AT_HEADER, ID_HEADER, DUE_HEADER, TIMESTAMP_HEADER];
+        names.iter().any(|name| header.key == name.as_bytes())
     }
 
     /// The delay of a record with these headers. `self` is that of its request. If that has a time, the headers do not
     /// count: they may be left from an earlier delay. The last header of a name counts.
+    /// The default id is the message id, so that a repeat is answered with the id of the first record.
     pub fn of(self, headers: impl Iterator<Item = Header<'a>>) -> Result<Delay<'a>, DelayError> {
         let (mut after, mut at, mut id) = (None, None, self.id);
-        for header in headers.filter(|_| self.due.is_none()) {
+        let mut message_id = None;
+        for header in headers {
             let text = || str::from_utf8(header.value?).ok();
-            if header.key == AFTER_HEADER.as_bytes() {
+            if header.key == crate::message_id::ID_HEADER.as_bytes() {
+                message_id = text();
+            } else if self.due.is_some() {
+                continue;
+            } else if header.key == AFTER_HEADER.as_bytes() {
                 after = Some(Due::After(text().and_then(parse_millis).ok_or(DelayError::NoDuration)?));
             } else if header.key == AT_HEADER.as_bytes() {
                 let millis = text().and_then(|text| text.trim().parse().ok());
@@ -104,7 +113,7 @@ impl<'a> Delay<'a> {
         }
         match after.and(at) {
             Some(_) => Err(DelayError::DelayAndTime),
-            None => Delay { due: after.or(at).or(self.due), id }.checked(),
+            None => Delay { due: after.or(at).or(self.due), id: id.or(message_id) }.checked(),
         }
     }
 

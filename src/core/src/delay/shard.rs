@@ -1,7 +1,7 @@
 //! [`Shard`]: what waits in one partition of `__delayed`.
 
 use super::stored::{self, Change, Fingerprint, LastSequence};
-use super::{Target, Waiting};
+use super::{RecentIds, Target, Waiting};
 use crate::batch::{BatchError, BatchHeader, BatchRef, RecordView};
 use crate::transaction::{EndMarker, Outcome};
 use crate::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
@@ -31,6 +31,7 @@ pub struct Shard {
     producers: BTreeMap<(ProducerId, Target), Producer>,
     /// The partitions for which each open transaction has written.
     transactions: BTreeMap<ProducerId, BTreeSet<Target>>,
+    message_ids: RecentIds,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -85,9 +86,14 @@ impl Shard {
         self.partitions.iter().map(|(target, waiting)| (*target, waiting))
     }
 
+    /// The message ids of recent writes.
+    pub fn message_ids(&self) -> &RecentIds {
+        &self.message_ids
+    }
+
     /// About the memory of the state, in bytes.
     pub fn memory(&self) -> usize {
-        self.memory + PRODUCER_MEMORY * self.producers.len()
+        self.memory + PRODUCER_MEMORY * self.producers.len() + self.message_ids.memory()
     }
 
     /// Applies the next batch of the log.
@@ -100,10 +106,13 @@ impl Shard {
                 self.end_transaction(header.producer_id, EndMarker::decode(batch)?.outcome);
             }
         } else {
+            let transaction =
+                if header.attributes.is_transactional() { header.producer_id } else { ProducerId::NONE };
             let mut last_target = None;
             for (index, record) in (0..).zip(batch.records(&mut Vec::new(), MAX_INFLATED)?) {
                 let what = "it is no record of a shard";
-                let target = self.apply_record(&record?).ok_or(BatchError::Record { index, what })?;
+                let target =
+                    self.apply_record(&record?, transaction).ok_or(BatchError::Record { index, what })?;
                 last_target = Some(target);
             }
             // A batch of a transaction has one partition.
@@ -123,7 +132,7 @@ impl Shard {
         self.next_offset = self.next_offset.max(offset);
     }
 
-    fn apply_record(&mut self, record: &RecordView<'_>) -> Option<Target> {
+    fn apply_record(&mut self, record: &RecordView<'_>, transaction: ProducerId) -> Option<Target> {
         let (target, change) = stored::decode(record).filter(|_| record.offset >= self.next_offset)?;
         match change {
             Change::Waiting(place, Some(message)) => {
@@ -141,6 +150,8 @@ impl Shard {
             }
             Change::Waiting(place, None) => self.change(target, |waiting| waiting.remove(place)),
             Change::Delivery(delivery) => self.change(target, |waiting| waiting.delivery = delivery),
+            Change::MessageId(id, Some(end)) => self.message_ids.insert((target, id), end, transaction),
+            Change::MessageId(id, None) => self.message_ids.remove((target, id)),
             Change::Producer(id, None) => {
                 self.producers.remove(&(id, target));
             }
@@ -153,6 +164,7 @@ impl Shard {
     }
 
     fn end_transaction(&mut self, id: ProducerId, outcome: Outcome) {
+        self.message_ids.end_transaction(id, outcome);
         for target in self.transactions.remove(&id).unwrap_or_default() {
             self.change(target, |waiting| waiting.end_transaction(id, outcome == Outcome::Commit));
             // After an abort, some of Kafka's clients use the sequences of refused batches again.

@@ -6,12 +6,13 @@
 //! | 1, a waiting record | due `i64`, own offset `i64` | codec `u8`, timestamp `i64`, topic's name and id of the record (each `u8` length, text), key and value (each `i32` length or -1, bytes) |
 //! | 2, a delivery | | producer id `i64`, epoch `i16`, then due `i64` and offset `i64` of each record |
 //! | 3, a producer | producer id `i64` | epoch `i16`, last sequence `i32` |
+//! | 4, a message id (from feature level 19) | its hash, 16 bytes | the end of its window `i64` |
 //!
 //! A waiting record has the headers of the user's record. A producer's record can have the header `batch` with a
 //! [`Fingerprint`]: first sequence `i32`, checksum `u32`. The timestamp of each record tells when it was stored.
 
 use super::waiting::MAX_DUE;
-use super::{Delivery, Place, Target};
+use super::{Delivery, IdDigest, Place, Target};
 use crate::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp, RecordView};
 use crate::compression::Compression;
 use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId};
@@ -21,6 +22,7 @@ use crc32c::crc32c_append;
 const WAITING: u8 = 1;
 const DELIVERY: u8 = 2;
 const PRODUCER: u8 = 3;
+const MESSAGE_ID: u8 = 4;
 const FINGERPRINT_HEADER: &[u8] = b"batch";
 
 /// A user's record while it waits, without its headers.
@@ -88,6 +90,8 @@ pub enum Change<'a> {
     Delivery(Option<Delivery>),
     /// A producer has written.
     Producer(ProducerId, Option<LastSequence>),
+    /// A write with this message id is a repeat until this time.
+    MessageId(IdDigest, Option<Timestamp>),
 }
 
 /// Decodes a record. `None` if it is not valid.
@@ -104,6 +108,10 @@ pub fn decode<'a>(record: &RecordView<'a>) -> Option<(Target, Change<'a>)> {
         }
         DELIVERY => Change::Delivery(value(record, take_delivery)?),
         PRODUCER => Change::Producer(ProducerId(key.try_get_i64().ok()?), value(record, take_last_sequence)?),
+        MESSAGE_ID => {
+            let id = IdDigest([key.try_get_u64().ok()?, key.try_get_u64().ok()?]);
+            Change::MessageId(id, value(record, take_time)?)
+        }
         _ => return None,
     };
     key.is_empty().then_some((target, change))
@@ -114,6 +122,10 @@ pub fn decode<'a>(record: &RecordView<'a>) -> Option<(Target, Change<'a>)> {
 fn value<'a, T>(record: &RecordView<'a>, take: impl FnOnce(&mut &'a [u8]) -> Option<T>) -> Option<Option<T>> {
     let Some(mut bytes) = record.value else { return Some(None) };
     take(&mut bytes).filter(|_| bytes.is_empty()).map(Some)
+}
+
+fn take_time(bytes: &mut &[u8]) -> Option<Timestamp> {
+    bytes.try_get_i64().ok().map(Timestamp)
 }
 
 fn take_place(bytes: &mut &[u8]) -> Option<Place> {
@@ -176,6 +188,7 @@ impl Changes {
             Change::Waiting(..) => WAITING,
             Change::Delivery(_) => DELIVERY,
             Change::Producer(..) => PRODUCER,
+            Change::MessageId(..) => MESSAGE_ID,
         });
         key.put_slice(&target.topic_id.0);
         key.put_i32(target.partition.get());
@@ -189,6 +202,10 @@ impl Changes {
                 value.put_i64(delivery.producer_id.get());
                 value.put_i16(delivery.producer_epoch.get());
                 delivery.places.iter().for_each(|place| put_place(value, place));
+            }
+            Change::MessageId(id, window_end) => {
+                id.0.iter().for_each(|half| key.put_u64(*half));
+                window_end.iter().for_each(|end| value.put_i64(end.as_millis()));
             }
             Change::Producer(id, last) => {
                 key.put_i64(id.get());

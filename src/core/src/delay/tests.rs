@@ -328,3 +328,22 @@ fn a_jump_of_all_clocks_is_believed_only_after_a_while() {
         assert_eq!((guard.widen(clocks, DAY), guard.doubts()), (clocks, false));
     }
 }
+
+#[test]
+fn a_message_id_counts_from_its_commit_until_the_end_of_its_window() {
+    let id = IdDigest([1, 2]);
+    let status = |shard: &Shard, writer, now| shard.message_ids().status(TARGET, id, ProducerId(writer), now);
+    let mut shard = Shard::default();
+    for (outcome, afterwards) in [(Outcome::Abort, IdStatus::New), (Outcome::Commit, IdStatus::Repeat)] {
+        change(&mut shard, &[Change::MessageId(id, Some(at(10)))], stamp(7, 0, 0, true));
+        assert_eq!(status(&shard, 7, NOW), IdStatus::Repeat);
+        assert_eq!(status(&shard, 8, NOW), IdStatus::Undecided);
+        assert!(shard.message_ids().expired(at(10)).is_empty());
+        end(&mut shard, 7, outcome);
+        assert_eq!(status(&shard, 8, NOW), afterwards);
+    }
+    assert_eq!(status(&shard, 8, at(10)), IdStatus::New);
+    assert_eq!(shard.message_ids().expired(at(10)), [(TARGET, id)]);
+    change(&mut shard, &[Change::MessageId(id, None)], ProducerStamp::NONE);
+    assert_eq!(shard.memory(), 0);
+}

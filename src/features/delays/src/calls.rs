@@ -3,17 +3,23 @@
 use super::Delays;
 use super::inspect::{self, MAX_LIST_BYTES};
 use super::route::{self, ShardClient};
+use super::shard::present_time;
 use futures_util::future::{join_all, try_join_all};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cluster_logs::api::check_level;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::retry::LeaderCall;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::delay::{Delay, shard_of};
-use thalweg_core::{ErrorCode, Offset, TopicName};
+use thalweg_core::delay::{Delay, DelayError, Due, shard_of};
+use thalweg_core::metadata::features::RESCHEDULE_LEVEL;
+use thalweg_core::{ErrorCode, Offset, Timestamp, TopicName};
 use thalweg_partition::errors::unknown_topic;
-use thalweg_proto::internal::v1::{CancelInShardRequest, DescribeShardRequest, ListShardRequest};
+use thalweg_proto::internal::v1::{
+    CancelInShardRequest, DescribeShardRequest, ListShardRequest, RescheduleInShardRequest,
+};
+use thalweg_proto::v1::reschedule_delayed_records_request::Due as NewDue;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 use tokio::time::Instant;
@@ -25,7 +31,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_LIST_LIMIT: u32 = 100;
 /// The maximum number of records in a list.
 const MAX_LIST_LIMIT: u32 = 1_000;
-/// The most ids of one cancellation.
+/// The most ids of one call.
 const MAX_IDS: usize = 1_000;
 
 /// The position of a record in a list. Lists are sorted by these fields, in this order.
@@ -97,7 +103,7 @@ pub async fn list(
 ) -> Result<(v1::ListDelayedRecordsResponse, Charge), ApiError> {
     check_topic(&request.topic, request.partition)?;
     if !request.id.is_empty() {
-        check_ids("id", [&request.id])?;
+        check_ids("id", std::slice::from_ref(&request.id))?;
     }
     request.limit = match request.limit {
         0 => DEFAULT_LIST_LIMIT,
@@ -179,9 +185,6 @@ pub async fn cancel(
             "say what to cancel: records by their ids, or all, or the undeliverable ones",
         ));
     }
-    if request.ids.len() > MAX_IDS {
-        return Err(ApiError::invalid("ids", format!("name at most {MAX_IDS} ids")));
-    }
     check_ids("ids", &request.ids)?;
     // If the controllers were restored, this waits until they have the shards again.
     let until = until(caller);
@@ -205,6 +208,57 @@ pub async fn cancel(
         check_exists(delays, &wanted.topic).await?;
     }
     Ok(sum)
+}
+
+/// Serves RescheduleDelayedRecords.
+pub async fn reschedule(
+    delays: &Arc<Delays>,
+    caller: &Caller,
+    request: v1::RescheduleDelayedRecordsRequest,
+) -> Result<v1::RescheduleDelayedRecordsResponse, ApiError> {
+    check_topic(&request.topic, request.partition)?;
+    if request.ids.is_empty() {
+        return Err(ApiError::invalid("ids", "name the ids of the records to reschedule"));
+    }
+    check_ids("ids", &request.ids)?;
+    check_level(&delays.engine, RESCHEDULE_LEVEL, "rescheduled records")?;
+    let due_ms = new_time(delays, request.due)?.as_millis();
+    if !may_exist(delays, &request.topic).await {
+        return Err(unknown_topic(&request.topic));
+    }
+    let until = until(caller);
+    let wanted = &request;
+    let count = route::create_topic(delays, until).await?;
+    let ask = |shard| async move {
+        let there =
+            |mut client: ShardClient, request| async move { client.reschedule_in_shard(request).await };
+        let request = RescheduleInShardRequest { shard, wanted: Some(wanted.clone()), due_ms };
+        // A second attempt would not count the records that the first one has made due.
+        let to = LeaderCall { is_idempotent: false, ..route::to_shard(shard, until) };
+        let here = move |request| delays.reschedule_in_shard(request, until);
+        let answer = route::call(&delays.local, to, request, here, there).await;
+        answer.inspect(|counts| caller.access.charge_write_quota(counts.written_bytes as usize))
+    };
+    let mut sum = v1::RescheduleDelayedRecordsResponse { due_ms, ..Default::default() };
+    for answer in join_all(shards(count, &wanted.topic, wanted.partition).map(ask)).await {
+        let counts = answer?;
+        sum.rescheduled += counts.rescheduled;
+        sum.too_late += counts.too_late;
+    }
+    Ok(sum)
+}
+
+/// The time that a rescheduling asks for.
+fn new_time(delays: &Delays, due: Option<NewDue>) -> Result<Timestamp, ApiError> {
+    let due = due.map(|due| match due {
+        NewDue::AfterMs(millis) => Due::After(millis),
+        NewDue::AtMs(time) => Due::At(Timestamp(time)),
+    });
+    let delay = Delay { due, id: None };
+    delay.time(present_time(&delays.engine)?).map_err(|error| match error {
+        DelayError::WrongClock => ApiError::new(ErrorCode::LeaderNotAvailable, error.to_string()),
+        _ => ApiError::invalid("due", error.to_string()),
+    })
 }
 
 fn until(caller: &Caller) -> Instant {
@@ -235,15 +289,23 @@ fn check_topic(topic: &str, partition: Option<i32>) -> Result<(), ApiError> {
     }
 }
 
-fn check_ids<'a>(field: &str, ids: impl IntoIterator<Item = &'a String>) -> Result<(), ApiError> {
-    let checked = ids.into_iter().try_for_each(|id| Delay { due: None, id: Some(id) }.checked().map(drop));
+fn check_ids(field: &str, ids: &[String]) -> Result<(), ApiError> {
+    if ids.len() > MAX_IDS {
+        return Err(ApiError::invalid(field, format!("name at most {MAX_IDS} ids")));
+    }
+    let checked = ids.iter().try_for_each(|id| Delay { due: None, id: Some(id) }.checked().map(drop));
     checked.map_err(|error| ApiError::invalid(field, error.to_string()))
+}
+
+/// Whether the topic exists, or the controllers cannot confirm that it does not.
+async fn may_exist(delays: &Delays, topic: &str) -> bool {
+    let exists = || delays.engine.known_topic(topic).is_some();
+    exists() || !delays.local.wait_for_current_metadata().await || exists()
 }
 
 /// Fails with `UNKNOWN_TOPIC` unless the topic exists, or records wait for a deleted topic with this name.
 async fn check_exists(delays: &Arc<Delays>, topic: &str) -> Result<(), ApiError> {
-    let exists = || delays.engine.known_topic(topic).is_some();
-    if exists() || !delays.local.wait_for_current_metadata().await || exists() {
+    if may_exist(delays, topic).await {
         return Ok(());
     }
     let caller = Caller::of_broker(Instant::now() + CALL_TIMEOUT);

@@ -4,6 +4,7 @@
 //! has acknowledged the batch. Until then, each leader of the shard sends the same batch again.
 
 use super::Delays;
+use super::repeats::mark_id_as_stored;
 use super::route::{self, ShardClient};
 use super::shard::LedShard;
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use thalweg_cluster_logs::api::stable_hash;
 use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp, record_size_bound};
 use thalweg_core::config::TopicConfig;
 use thalweg_core::delay::stored::Change;
-use thalweg_core::delay::{DUE_HEADER, Delivery, ID_HEADER, Place, Target};
+use thalweg_core::delay::{DUE_HEADER, Delay, Delivery, ID_HEADER, Place, TIMESTAMP_HEADER, Target};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
 use thalweg_proto::ApiError;
@@ -185,7 +186,7 @@ impl Deliverer {
         places.truncate(count);
         places.retain(|place| state.waiting(target).is_some_and(|waiting| waiting.contains(*place)));
         if places.len() < count {
-            // A record was cancelled meanwhile. Read the others again, this time under the lock.
+            // A record was cancelled or rescheduled meanwhile. Read the others again, now under the lock.
             let (_, rebuilt) = self.build(&places, usize::MAX).await?;
             batch = rebuilt;
         }
@@ -215,10 +216,17 @@ impl Deliverer {
                 due_text = due.to_string();
             }
             let message = record.message;
-            let added = [(ID_HEADER, message.id), (DUE_HEADER, due_text.as_str())];
+            let timestamp_text = message.timestamp.to_string();
+            let added = [
+                (ID_HEADER, message.id),
+                (DUE_HEADER, due_text.as_str()),
+                (TIMESTAMP_HEADER, timestamp_text.as_str()),
+            ];
             let added =
                 added.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
-            let headers = Vec::from_iter(record.headers.iter().chain(added));
+            let kept = record.headers.iter().filter(|header| !Delay::is_own(header));
+            let mut headers = Vec::from_iter(kept.chain(added));
+            mark_id_as_stored(&mut headers);
             let size = record_size_bound(message.key, message.value, &headers);
             if batch.as_ref().is_some_and(|batch| batch.len() + size > max_bytes) {
                 return Ok((index, batch));
@@ -226,7 +234,9 @@ impl Deliverer {
             let batch = batch.get_or_insert_with(|| {
                 BatchBuilder::new(message.codec, (size * places.len()).min(MAX_BYTES))
             });
-            batch.append(message.timestamp, message.key, message.value, &headers);
+            // Ages, resets and searches all use the timestamp, so it must tell when the record arrives.
+            let arrival = place.due.max(record.stored);
+            batch.append(arrival, message.key, message.value, &headers);
         }
         Ok((places.len(), batch))
     }

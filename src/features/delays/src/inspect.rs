@@ -1,16 +1,17 @@
 //! Counts, lists and cancels the records of a shard that this broker leads.
 
 use super::Delays;
+use super::find::IdSearch;
 use super::shard::{LedShard, StoredRecord};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use thalweg_core::delay::stored::Change;
 use thalweg_core::delay::{Place, Shard, Target, TimeRange, Waiting};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
 use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp, TopicId};
+use thalweg_core::{ErrorCode, Offset, PartitionId, Timestamp};
 use thalweg_proto::internal::v1::{
     CancelInShardRequest, CancelInShardResponse, DescribeShardRequest, DescribeShardResponse,
     ListShardRequest, ListShardResponse,
@@ -23,8 +24,6 @@ use tonic_prost::prost::Message as _;
 pub const MAX_LIST_BYTES: usize = 1 << 20;
 /// The most records that a list takes from the index at a time.
 const LISTED_AT_ONCE: usize = 1_024;
-/// Stands for no partition.
-const NO_TARGET: Target = Target { topic_id: TopicId([0; 16]), partition: PartitionId(-1) };
 
 /// The topic that records wait for. `None` if they are undeliverable.
 pub fn topic_of<'a>(
@@ -37,8 +36,17 @@ pub fn topic_of<'a>(
         .filter(|topic| topic.id == target.topic_id && topic.partition(target.partition).is_some())
 }
 
+/// Waits for the current metadata. A broker that lacks a new topic would take its records for undeliverable.
+pub async fn confirm_topics(delays: &Delays) -> Result<(), ApiError> {
+    if delays.local.wait_for_current_metadata().await {
+        return Ok(());
+    }
+    let message = "the controllers do not confirm which topics exist; retry";
+    Err(ApiError::new(ErrorCode::ControllerNotAvailable, message))
+}
+
 /// The records for a topic, or for one of its partitions. Deleted topics with its name count too.
-fn of_topic<'a>(
+pub fn of_topic<'a>(
     state: &'a Shard,
     topic: &'a str,
     partition: Option<i32>,
@@ -198,11 +206,10 @@ pub async fn cancel(
 ) -> Result<CancelInShardResponse, ApiError> {
     let shard = delays.shard(request.shard)?;
     let wanted = request.wanted.unwrap_or_default();
-    // A broker whose metadata lacks a new topic would take its records for undeliverable.
-    if wanted.undeliverable && !delays.local.wait_for_current_metadata().await {
-        let message = "the controllers do not confirm which topics exist; retry";
-        return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
+    if wanted.undeliverable {
+        confirm_topics(delays).await?;
     }
+    let topic_lock = shard.lock_topic(&wanted.topic, until).await?;
     let state = shard.state().await?;
     let is_chosen = |(target, waiting): &(Target, &Waiting)| {
         !wanted.undeliverable || topic_of(&delays.engine.metadata.image(), *target, waiting).is_none()
@@ -212,34 +219,16 @@ pub async fn cancel(
     let targets = Vec::from_iter(chosen.map(|(target, _)| target));
     let end = state.next_offset();
     drop(state);
-    let ids = BTreeSet::from_iter(wanted.ids.iter().map(String::as_str));
-    let mut reader = shard.reader();
     let mut counts = v1::CancelDelayedRecordsResponse::default();
     for target in targets {
-        let mut from = Offset::ZERO;
-        while from < end {
-            let part =
-                shard.state().await?.waiting(target).and_then(|waiting| waiting.next_part(from, &wanted.ids));
-            let Some((mut places, next)) = part else { break };
-            from = next;
-            places.sort_unstable_by_key(|place| place.offset);
-            let mut matching = Vec::new();
-            for place in places.into_iter().take_while(|place| place.offset < end) {
-                if ids.is_empty()
-                    || reader.read(place).await?.is_some_and(|found| ids.contains(found.message.id))
-                {
-                    matching.push(place);
-                }
-            }
-            remove(delays, &shard, target, matching, wanted.undeliverable, &mut counts).await?;
-            tokio::task::yield_now().await;
+        let mut search = IdSearch::new(&shard, target, &wanted.ids, end);
+        while let Some(places) = search.next_matches().await? {
+            remove(delays, &shard, target, places, wanted.undeliverable, &mut counts).await?;
         }
     }
+    drop(topic_lock);
     if counts.cancelled == 0 {
-        // A former leader does not know all records. It cannot commit a change, even one that changes
-        // nothing.
-        let _state = shard.state().await?;
-        shard.change([(NO_TARGET, Change::Producer(ProducerId::NONE, None))])?;
+        shard.append_no_change().await?;
     }
     shard.committed(until).await?;
     Ok(CancelInShardResponse { counts: Some(counts) })

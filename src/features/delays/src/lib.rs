@@ -2,13 +2,16 @@
 //!
 //! ```text
 //!   write ─► any broker: the topic's checks ─► shard: store ─due─► shard: deliver ─► the partition's leader
-//!   list, count, cancel ─► any broker ─► all shards
+//!   list, count, cancel, reschedule ─► any broker ─► all shards
 //! ```
 #![forbid(unsafe_code)]
 
 mod calls;
 mod deliver;
+mod find;
 mod inspect;
+mod repeats;
+mod reschedule;
 mod route;
 mod schedule;
 mod shard;
@@ -97,6 +100,15 @@ impl Delays {
         Box::pin(calls::cancel(self, caller, request))
     }
 
+    /// Serves RescheduleDelayedRecords.
+    pub fn reschedule_delayed_records<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        request: v1::RescheduleDelayedRecordsRequest,
+    ) -> CallFuture<'a, v1::RescheduleDelayedRecordsResponse> {
+        Box::pin(calls::reschedule(self, caller, request))
+    }
+
     /// Serves StoreDelayed for a shard that this broker leads.
     pub fn store_in_shard(
         self: &Arc<Self>,
@@ -129,6 +141,15 @@ impl Delays {
         until: Instant,
     ) -> CallFuture<'_, internal::CancelInShardResponse> {
         Box::pin(inspect::cancel(self, request, until))
+    }
+
+    /// Serves RescheduleInShard for a shard that this broker leads.
+    pub fn reschedule_in_shard(
+        self: &Arc<Self>,
+        request: internal::RescheduleInShardRequest,
+        until: Instant,
+    ) -> CallFuture<'_, internal::RescheduleInShardResponse> {
+        Box::pin(reschedule::reschedule(self, request, until))
     }
 
     /// Serves AppendDue for a partition that this broker leads.

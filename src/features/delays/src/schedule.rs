@@ -27,7 +27,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// The time between two searches for idle producers, and between two warnings of a shard.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(60);
-/// The most producers that one batch forgets.
+/// The most producers or message ids that one batch forgets.
 const MAX_FORGOTTEN: usize = 10_000;
 
 /// Starts each shard when this broker becomes its leader, until the shutdown.
@@ -183,6 +183,10 @@ impl Schedule {
             self.expired_at = instant;
             for chunk in state.expired_producers(now.earliest).chunks(MAX_FORGOTTEN) {
                 self.shard.change(chunk.iter().map(|(id, target)| (*target, Change::Producer(*id, None))))?;
+            }
+            for chunk in state.message_ids().expired(now.earliest).chunks(MAX_FORGOTTEN) {
+                self.shard
+                    .change(chunk.iter().map(|(target, id)| (*target, Change::MessageId(*id, None))))?;
             }
         }
         Ok(pause)

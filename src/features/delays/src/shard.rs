@@ -2,25 +2,28 @@
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_cluster_logs::local::acks::acknowledged;
+use thalweg_cluster_logs::local::acks::{acknowledged, timed_out};
 use thalweg_core::batch::{
     BatchHeader, BatchIter, HEADER_LEN, HeadersView, Limits, ProducerStamp, Records, RecordsPosition,
     ValidBatch,
 };
 use thalweg_core::delay::stored::{self, Change, Changes, Message};
 use thalweg_core::delay::{Place, Shard, Target, TimeRange};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId};
 use thalweg_partition::append::{AppendOptions, Write, append_valid};
 use thalweg_partition::read::{self, Batches, Read, ReadBound, ReadLimits};
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::{ApiError, v1};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 use tokio::time::Instant;
 
 /// The size of a read that updates the state.
 const REPLAY_BYTES: usize = 1 << 20;
+/// Stands for no partition.
+const NO_TARGET: Target = Target { topic_id: TopicId([0; 16]), partition: PartitionId(-1) };
 
 /// A shard that this broker leads.
 pub struct LedShard {
@@ -31,6 +34,8 @@ pub struct LedShard {
     /// Held from a decision until its append, and while the log is replayed. Nobody waits for replicas under
     /// it.
     state: Mutex<Shard>,
+    /// The locks of [`lock_topic`](Self::lock_topic) that are in use.
+    topic_locks: parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
     /// The counts for the metrics.
     pub counts: ArcSwap<Vec<v1::TopicDelays>>,
 }
@@ -46,7 +51,14 @@ pub struct StoredRecord<'a> {
 impl LedShard {
     pub fn new(engine: Arc<Engine>, partition: Arc<Partition>) -> Result<LedShard, ApiError> {
         let epoch = partition.leading().ok_or_else(leadership_ended)?.leader_epoch;
-        Ok(LedShard { engine, partition, epoch, state: Mutex::default(), counts: ArcSwap::default() })
+        Ok(LedShard {
+            engine,
+            partition,
+            epoch,
+            state: Mutex::default(),
+            topic_locks: parking_lot::Mutex::default(),
+            counts: ArcSwap::default(),
+        })
     }
 
     /// Whether this is the shard of the partition's present leader epoch.
@@ -65,8 +77,7 @@ impl LedShard {
 
     /// The present time.
     pub fn now(&self) -> Result<TimeRange, ApiError> {
-        let message = "the broker has not compared its clock with the controllers' yet; retry";
-        self.engine.clock.range().ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, message))
+        present_time(&self.engine)
     }
 
     /// Locks the state, and applies the batches that it lacks. They need not be committed: a decision based
@@ -134,6 +145,24 @@ impl LedShard {
         self.append(changes.finish(ProducerStamp::NONE), AppendOptions::OWN)
     }
 
+    /// Appends a change without an effect, for a call that has found nothing to change. A former leader does
+    /// not know all records, and cannot commit it.
+    pub async fn append_no_change(&self) -> Result<(), ApiError> {
+        let _state = self.state().await?;
+        self.change([(NO_TARGET, Change::Producer(ProducerId::NONE, None))]).map(drop)
+    }
+
+    /// Lets one call at a time search and change the records of a topic. A rescheduled record gets a new
+    /// offset, so a concurrent search would miss it. Take this lock before the [`state`](Self::state).
+    pub async fn lock_topic(&self, topic: &str, until: Instant) -> Result<OwnedMutexGuard<()>, ApiError> {
+        let lock = {
+            let mut locks = self.topic_locks.lock();
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            Arc::clone(locks.entry(topic.to_owned()).or_default())
+        };
+        tokio::time::timeout_at(until, lock.lock_owned()).await.map_err(|_| timed_out())
+    }
+
     /// Waits until all present records of the shard are committed.
     pub async fn committed(&self, until: Instant) -> Result<Write, ApiError> {
         let write = Write::newest(&self.partition, &*self.role()?);
@@ -144,6 +173,12 @@ impl LedShard {
     pub fn reader(&self) -> Reader<'_> {
         Reader { shard: self, batch: None }
     }
+}
+
+/// The present time, by the clocks of this broker and of the controllers.
+pub fn present_time(engine: &Engine) -> Result<TimeRange, ApiError> {
+    let message = "the broker has not compared its clock with the controllers' yet; retry";
+    engine.clock.range().ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, message))
 }
 
 fn leadership_ended() -> ApiError {

@@ -1,8 +1,10 @@
 //! Stores the delayed records of a producer's batch in their shard.
 
 use super::Delays;
+use super::repeats::IncomingIds;
 use super::route::{self, ShardClient};
 use super::shard::LedShard;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use thalweg_cluster_logs::api::{delay_of, stable_hash};
@@ -20,8 +22,9 @@ use thalweg_core::delay::{
     Delay, DelayError, MAX_RECORD_BYTES, MAX_SHARD_MEMORY, Place, Shard, Target, TimeRange, id_prefix,
     shard_of,
 };
+use thalweg_core::metadata::features::MESSAGE_IDS_LEVEL;
 use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_core::{ErrorCode, Offset, PartitionId, Timestamp};
+use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp};
 use thalweg_partition::append::{Acks, AppendOptions, SequenceRules, SharedEpochRules};
 use thalweg_partition::errors;
 use thalweg_partition::transaction::must_confirm;
@@ -128,19 +131,31 @@ async fn append(
         rules = SequenceRules::SharedEpoch(shared);
     }
 
+    let default = request.delay.as_ref().map(delay_of).transpose()?;
+    let max_inflated = delays.max_inflated_bytes;
+    // An older broker passes the header on at any level, and could not read a stored id.
+    let knows_ids = delays.engine.metadata.image().feature_level() >= MESSAGE_IDS_LEVEL;
+    let ids = if knows_ids && config.dedup_window_ms > 0 {
+        let collect = |records: Records<'_>| Ok(IncomingIds::of(records, default.is_some()));
+        batch.walk_with_permit(&mut Vec::new(), max_inflated, collect).map_err(of_batch)?
+    } else {
+        IncomingIds::default()
+    };
+
     // No transaction begins in the shard while its state is locked.
     let state = shard.state().await?;
     if has_marker_after(open_after) {
         return Err(transaction_ended());
     }
-    let default = request.delay.as_ref().map(delay_of).transpose()?;
     let now = shard.now()?;
-    let prefix = id_prefix(write_number(header, target));
+    let known_ids = ids.repeats(state.message_ids(), target, header.producer_id, now)?;
+    let sequenced = BatchHeader { producer_id: sequence_owner(request, header.producer_id), ..*header };
+    let prefix = id_prefix(write_number(&sequenced, target));
     let write = |records: Records<'_>| {
         let fingerprint = default
             .is_none()
             .then(|| Fingerprint::of(header.base_sequence, records.clone().map_while(Result::ok)));
-        let repeated = state.repeated_records(target, header, fingerprint);
+        let repeated = state.repeated_records(target, &sequenced, fingerprint);
         let repeated = repeated.map_err(|fault| ApiError::new(fault.code(), fault.to_string()))?;
         let topic = request.topic.as_str();
         let prefix = prefix.as_str();
@@ -149,9 +164,13 @@ async fn append(
             topic,
             target,
             header,
+            sequence_owner: sequenced.producer_id,
             fingerprint,
             default,
             repeated,
+            ids: &ids,
+            window_end: now.latest.saturating_add_millis(config.dedup_window_ms),
+            known_ids: &known_ids,
             prefix,
             now,
             rules,
@@ -159,10 +178,12 @@ async fn append(
         incoming.check(records.clone(), &state, &config)?;
         incoming.append(records).map(|()| repeated)
     };
-    let max_inflated = delays.max_inflated_bytes;
     let repeated = batch
         .walk_with_permit(&mut Vec::new(), max_inflated, |records| Ok(write(records)))
         .map_err(of_batch)??;
+    // The records of an earlier attempt have found themselves.
+    let repeats =
+        known_ids.iter().map(|index| index.unsigned_abs()).filter(|index| *index as usize >= repeated);
     Ok(v1::ProduceResult {
         partition: request.partition,
         base_offset: Offset::NONE.get(),
@@ -171,6 +192,7 @@ async fn append(
         log_start_offset: Offset::NONE.get(),
         duplicate: repeated >= header.record_count.unsigned_abs() as usize,
         delay_id_prefix: prefix,
+        repeats: repeats.map(|index| v1::Repeat { index, offset: Offset::NONE.get() }).collect(),
         ..Default::default()
     })
 }
@@ -180,6 +202,16 @@ fn transaction_ended() -> ApiError {
         ErrorCode::ConcurrentTransactions,
         "a transaction has ended since the batch was admitted; retry",
     )
+}
+
+/// The id under which the shard remembers the sequences of a batch. A producer counts its writes with `delay`
+/// apart from those with delay headers. If it can make both, the latter get an id that no producer has.
+fn sequence_owner(request: &StoreDelayedRequest, producer_id: ProducerId) -> ProducerId {
+    if request.has_second_sequence && producer_id.is_some() {
+        ProducerId::for_deliveries(stable_hash(&[&producer_id.get().to_be_bytes()]))
+    } else {
+        producer_id
+    }
 }
 
 /// The number in the generated ids of a batch. A retry gets the same number.
@@ -200,11 +232,18 @@ struct IncomingBatch<'a> {
     topic: &'a str,
     target: Target,
     header: &'a BatchHeader,
+    /// See [`sequence_owner`].
+    sequence_owner: ProducerId,
     fingerprint: Option<Fingerprint>,
     /// The delay of records without a delay header. `None`: they are not delayed.
     default: Option<Delay<'a>>,
     /// The number of records at the start of the batch that an earlier attempt has stored.
     repeated: usize,
+    ids: &'a IncomingIds,
+    /// The end of the deduplication window of the new message ids.
+    window_end: Timestamp,
+    /// The indexes of the records that repeat a message id.
+    known_ids: &'a BTreeSet<i32>,
     prefix: &'a str,
     now: TimeRange,
     rules: SequenceRules,
@@ -233,6 +272,10 @@ impl<'a> IncomingBatch<'a> {
                 Ok(record) => record,
                 Err(error) => return Some(Err(errors::of_batch(&error, "record_batch"))),
             };
+            // The repeats of an idempotent producer are left out later, because they use sequences.
+            if self.known_ids.contains(&index) && !self.header.producer_id.is_some() {
+                return None;
+            }
             let default =
                 self.default.or_else(|| Delay::is_named(record.headers.iter()).then(Delay::default))?;
             let delayed = default.of(record.headers.iter()).and_then(|delay| {
@@ -240,7 +283,9 @@ impl<'a> IncomingBatch<'a> {
             });
             Some(delayed.map_err(|error| match error {
                 DelayError::WrongClock => ApiError::new(ErrorCode::LeaderNotAvailable, error.to_string()),
-                _ => ApiError::of_record(index.unsigned_abs() as usize, &error.to_string()),
+                _ => {
+                    ApiError::of_record(index.unsigned_abs() as usize, &error.to_string()).with_field("delay")
+                }
             }))
         })
     }
@@ -252,7 +297,10 @@ impl<'a> IncomingBatch<'a> {
         let mut bytes = 0_u64;
         let mut headers = Vec::new();
         for delayed in self.delayed_records(records) {
-            let record = delayed?.record;
+            let DelayedRecord { index, record, .. } = delayed?;
+            if self.known_ids.contains(&index) {
+                continue;
+            }
             headers.clear();
             headers.extend(record.headers.iter().filter(|header| !Delay::is_own(header)));
             let size = record_size_bound(record.key, record.value, &headers);
@@ -332,6 +380,10 @@ impl<'a> IncomingBatch<'a> {
         while changes.bytes() < BATCH_BYTES
             && let Some(DelayedRecord { index, record, due, id }) = records.next().transpose()?
         {
+            last = index;
+            if self.known_ids.contains(&index) {
+                continue;
+            }
             let id = id.unwrap_or_else(|| {
                 generated.truncate(self.prefix.len());
                 let _ = write!(generated, "{index}");
@@ -339,16 +391,18 @@ impl<'a> IncomingBatch<'a> {
             });
             headers.clear();
             headers.extend(record.headers.iter().filter(|header| !Delay::is_own(header)));
+            if let Some(digest) = self.ids.get(index) {
+                changes.add(target, &Change::MessageId(digest, Some(self.window_end)), &[]);
+            }
             let RecordView { timestamp, key, value, .. } = record;
             let message = Message { topic: self.topic, id, codec, timestamp, key, value };
             let place = Place { due, offset: end.advance(changes.count().into()) };
             changes.add(target, &Change::Waiting(place, Some(message)), &headers);
-            last = index;
         }
         let BatchHeader { producer_id, producer_epoch, base_sequence, attributes, .. } = *header;
         if producer_id.is_some() {
             let last = LastSequence { epoch: producer_epoch, sequence: base_sequence.advance(last) };
-            changes.add_producer(target, producer_id, last, self.fingerprint);
+            changes.add_producer(target, self.sequence_owner, last, self.fingerprint);
         }
         if !attributes.is_transactional() {
             return Ok(changes.finish(ProducerStamp::NONE));

@@ -37,6 +37,11 @@ impl AppendSpan {
         Some(AppendSpan { tracing: tracing.clone(), context, since })
     }
 
+    /// Links the span to the trace of another record in the batch.
+    pub fn link(&self, record: SpanContext) {
+        self.context.span().add_link(record, Vec::new());
+    }
+
     /// Ends the span: the batch is in the log. Also starts the spans that follow the batch to the followers
     /// and to the high watermark. Call this before anybody is told of the append.
     pub fn appended(&self, partition: &Partition, role: &Role, appended: &Appended) {

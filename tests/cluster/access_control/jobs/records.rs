@@ -47,6 +47,10 @@ pub const JOBS: &[Job] = &[
         job.prepare(&["topic create TOPIC", DELAY]);
         job.reads("delayed list TOPIC", "hello");
     }),
+    ("reschedule delayed records", |job| {
+        job.prepare(&["topic create TOPIC", DELAY]);
+        job.changes("delayed reschedule TOPIC reminder --delay 0s", &[IN_TOPIC]);
+    }),
     ("cancel delayed records by id", |job| {
         job.prepare(&["topic create TOPIC", DELAY]);
         job.changes("delayed cancel TOPIC reminder", &[CANCELLED]);

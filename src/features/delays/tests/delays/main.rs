@@ -1,6 +1,10 @@
 //! The rules of delayed records, on one broker in memory with a paused clock.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod headers;
+mod message_ids;
+mod reschedule;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
