@@ -32,6 +32,7 @@ mod http;
 mod kafka;
 mod kill_rounds;
 mod many_partitions;
+mod message_ids;
 mod metrics;
 mod operator;
 mod plain_clients;

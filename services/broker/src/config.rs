@@ -22,7 +22,7 @@ use thalweg_tier::StoreLocation;
 
 /// How many bytes of stored records are checked each second, unless another rate is configured.
 pub const DEFAULT_SCAN_RATE: u64 = 8 << 20;
-pub use thalweg_partition::DEFAULT_MAX_UNSYNCED_BYTES;
+pub use thalweg_partition::{DEFAULT_MAX_MESSAGE_IDS, DEFAULT_MAX_UNSYNCED_BYTES};
 /// All settings of a broker.
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
@@ -58,6 +58,8 @@ pub struct BrokerConfig {
     pub scan_rate: u64,
     /// The most bytes of all logs that are not synced. From half of it on, writers are slowed down.
     pub max_unsynced_bytes: u64,
+    /// The most message ids that the partitions of this broker remember together.
+    pub max_message_ids: u64,
     /// Topics whose damaged records are given up if no replica that answers has them.
     pub drop_damaged_records: Vec<TopicName>,
     /// Intervals and timeouts.
@@ -186,6 +188,7 @@ impl BrokerConfig {
             cleaner: CleanerConfig::default(),
             scan_rate: DEFAULT_SCAN_RATE,
             max_unsynced_bytes: DEFAULT_MAX_UNSYNCED_BYTES,
+            max_message_ids: DEFAULT_MAX_MESSAGE_IDS,
             drop_damaged_records: Vec::new(),
             intervals: BrokerIntervals::default(),
             server: ServerConfig::default(),

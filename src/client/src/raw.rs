@@ -42,6 +42,8 @@ pub(crate) struct ProduceLink {
     pub(crate) accepts_next_transaction: bool,
     /// Whether writes may be delayed or expect an offset.
     pub(crate) accepts_delays_and_conditions: bool,
+    /// Whether the broker deduplicates by message id.
+    pub(crate) accepts_message_ids: bool,
     /// Whether the broker is the leader, or forwards the requests.
     routing: proto::Routing,
 }
@@ -212,6 +214,7 @@ impl ProduceLink {
             max_request_bytes: bytes(limits.max_request_bytes),
             accepts_commits: limits.accepts_commits,
             accepts_delays_and_conditions: limits.accepts_delays_and_conditions,
+            accepts_message_ids: limits.accepts_message_ids,
             accepts_next_transaction: limits.accepts_next_transaction
                 && routing == proto::Routing::LeaderOnly,
             routing,

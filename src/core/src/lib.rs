@@ -14,6 +14,7 @@ pub mod error;
 pub mod follower_reads;
 pub mod group;
 pub mod ids;
+pub mod message_id;
 pub mod metadata;
 mod msgpack;
 pub mod partitioner;

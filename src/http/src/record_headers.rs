@@ -71,6 +71,21 @@ pub(crate) fn of_request(request: &HeaderMap, chosen: &[Bytes]) -> Result<Vec<He
     Ok(headers)
 }
 
+/// The value of the header that `id_header` names. It is stored, so the rules for credentials apply.
+pub(crate) fn required(request: &HeaderMap, name: &Bytes) -> Result<Bytes, HttpError> {
+    let lowercase = String::from_utf8_lossy(name).to_ascii_lowercase();
+    let mut credentials = credential::of_request(request);
+    credentials.extend(request.get_all(AUTHORIZATION).iter().cloned());
+    let problem = match request.get(&lowercase) {
+        None => "is missing",
+        Some(value) if is_secret(&lowercase) || credentials.iter().any(|own| has_token(value, own)) => {
+            "may be a credential, and those are never stored"
+        }
+        Some(value) => return Ok(Bytes::copy_from_slice(value.as_bytes())),
+    };
+    Err(HttpError::invalid(format!("the header {lowercase} {problem}"), "correct id_header"))
+}
+
 /// The request's trace context, for records that have none. Empty if it is not valid.
 pub(crate) fn trace_context(request: &HeaderMap) -> Vec<Header> {
     let is_valid = |parent: &HeaderValue| {

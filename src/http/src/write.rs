@@ -3,9 +3,10 @@
 use crate::body::{Bodies, SMALL_BYTES, in_background};
 use crate::error::HttpError;
 use crate::input::Input;
-use crate::json_response;
+use crate::message_ids::{self, RequestId};
 use crate::query::Query;
 use crate::record_headers::{self, TRACE_HEADERS};
+use crate::response_with_warnings;
 use crate::schemas::Encoding;
 use crate::upstream::Upstream;
 use bytes::Bytes;
@@ -17,10 +18,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::Timestamp;
+use thalweg_core::delay::{AFTER_HEADER, AT_HEADER};
 use thalweg_core::partitioner::partition_for_key;
+use thalweg_core::units::bare_number_warning;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::produce_request::Payload;
-use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tonic::body::Body;
 
@@ -59,10 +61,11 @@ pub(crate) struct Options {
     delay: Option<v1::Delay>,
     expected_offset: Option<i64>,
     write_id: String,
+    id: Option<RequestId>,
 }
 
 /// A record, with the partition that its line names.
-type Line = (v1::Record, Option<i32>);
+pub(crate) type Line = (v1::Record, Option<i32>);
 
 impl Options {
     pub(crate) fn parse(mut query: Query, request: &HeaderMap) -> Result<Options, HttpError> {
@@ -94,8 +97,32 @@ impl Options {
             delay: crate::delays::parse(&mut query)?,
             expected_offset: query.number("expect_offset")?,
             write_id: query.text("write_id")?,
+            id: RequestId::parse(&mut query, request)?,
         };
         query.finish().map(|()| options)
+    }
+
+    /// One sentence for each parameter that has no effect, or likely not the intended one. `places` has the
+    /// results of the records.
+    fn warnings(&self, input: Input, places: &[Value]) -> Vec<String> {
+        let delays = self.headers.iter().filter(|header| header.key == AFTER_HEADER);
+        let texts = delays.filter_map(|header| str::from_utf8(header.value.as_deref()?).ok());
+        let mut warnings = Vec::from_iter(texts.filter_map(|text| bare_number_warning(AFTER_HEADER, text)));
+        let names_delay =
+            self.headers.iter().any(|header| [AFTER_HEADER, AT_HEADER].contains(&header.key.as_str()));
+        if names_delay && self.delay.is_some() {
+            warnings.push("a delay header has no effect with delay or deliver_at".to_owned());
+        } else if names_delay && places.iter().any(|place| place["delay_id"].is_null()) {
+            warnings.push(
+                "a delay header has no effect without the topic setting delay.header.enable".to_owned(),
+            );
+        }
+        if self.keeps_partitions && self.partition.is_some() {
+            warnings.push("keep_partitions has no effect with partition".to_owned());
+        } else if self.keeps_partitions && input != Input::Json {
+            warnings.push("keep_partitions has no effect without input=json".to_owned());
+        }
+        warnings
     }
 
     /// The form of the body, and the number of its records. It needs no memory for them.
@@ -112,6 +139,7 @@ impl Options {
         })?;
         let headers = self.headers.iter().chain(&self.trace_context);
         let added = headers.map(|header| size_of::<v1::Header>() + header.payload_bytes()).sum::<usize>();
+        let added = added + self.id.as_ref().map_or(0, RequestId::added_bytes);
         let most = MAX_RECORDS.min(MAX_ADDED_BYTES / (added + self.key.as_ref().map_or(0, Bytes::len) + 1));
         match count {
             // A sender's empty batch.
@@ -214,6 +242,13 @@ pub(crate) async fn write(
         parsed(options, &body.bytes, move |options, body| options.records_of(input, body)).await?;
     let mut unencoded = Vec::from_iter(records.iter_mut().map(|(record, _)| record));
     options.encoding.apply(upstream.clone(), topic, &mut unencoded).await?;
+    if let Some(id) = &options.id {
+        // The broker finds the partition of a single record by its id.
+        let must_choose = options.partition.is_none() && options.expected_offset.is_none() && count > 1;
+        let partitions = if must_choose { partition_count(upstream.clone(), topic).await? } else { 0 };
+        id.apply(&mut records, partitions);
+    }
+    let mut is_key_ignored = false;
     let mut places = vec![Value::Null; records.len()];
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
@@ -221,15 +256,22 @@ pub(crate) async fn write(
     );
     let (mut answers, mut errors) = (stream::iter(calls).buffered(CALLS_AT_ONCE), Vec::new());
     while let Some((indexes, answer)) = answers.next().await {
-        let answer = answer
+        let (answer, without_key) = answer
             .map_err(|error| errors.push(error.renumbered(|at| indexes.get(at).copied())))
             .unwrap_or_default();
+        is_key_ignored |= without_key;
         let failed = answer.results.iter().filter_map(|result| result.error.as_ref());
         errors.extend(failed.map(|error| HttpError::from(ApiError::from_proto(error))));
         let mut ids = answer.delay_ids.into_iter();
         for (index, place) in indexes.into_iter().zip(answer.positions) {
             places[index] = match ids.next().filter(|id| !id.is_empty()) {
+                Some(id) if place.repeat => {
+                    json!({"partition": place.partition, "delay_id": id, "repeat": true})
+                }
                 Some(id) => json!({"partition": place.partition, "delay_id": id}),
+                None if place.repeat => {
+                    json!({"partition": place.partition, "offset": place.offset, "repeat": true})
+                }
                 None if place.offset >= 0 => json!({"partition": place.partition, "offset": place.offset}),
                 None => Value::Null,
             };
@@ -237,7 +279,9 @@ pub(crate) async fn write(
     }
     let written = places.iter().filter(|place| !place.is_null()).count();
     let Some(error) = errors.first() else {
-        return Ok(json_response(StatusCode::OK, &json!({"written": written, "records": places})));
+        let mut warnings = options.warnings(input, &places);
+        warnings.extend(is_key_ignored.then(|| message_ids::KEY_IGNORED.to_owned()));
+        return Ok(response_with_warnings(json!({"written": written, "records": places}), &warnings));
     };
     // Many records of one partition become several batches, and the first ones may be written before an error.
     let maybe_written = errors.iter().any(HttpError::maybe_written);
@@ -287,13 +331,14 @@ async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpE
     Ok(described.and_then(|result| result.topic).map_or(0, |topic| topic.partitions.len()))
 }
 
+/// Writes the records of one call. Returns their indexes, and the result of [`message_ids::produce`].
 async fn produce(
     upstream: Upstream,
     topic: &str,
     options: &Options,
     partition: Option<i32>,
     records: Vec<(usize, v1::Record)>,
-) -> (Vec<usize>, Result<v1::ProduceResponse, HttpError>) {
+) -> (Vec<usize>, Result<(v1::ProduceResponse, bool), HttpError>) {
     let (indexes, records) = records.into_iter().unzip();
     let payload = Some(Payload::Records(v1::RecordSet { records }));
     let request = v1::ProduceRequest {
@@ -305,8 +350,8 @@ async fn produce(
         write_id: options.write_id.clone(),
         ..Default::default()
     };
-    let answer = ProducerServiceClient::new(upstream).produce(request).await;
-    (indexes, answer.map(tonic::Response::into_inner).map_err(HttpError::from))
+    let answer = message_ids::produce(upstream, request, options.id.as_ref()).await;
+    (indexes, answer.map_err(HttpError::from))
 }
 
 #[cfg(test)]

@@ -33,7 +33,11 @@ pub struct LogConfig {
     /// `retention.bytes`: the oldest segments are deleted while the log is larger than this. `None`, the
     /// default: no limit.
     pub retention_bytes: Option<u64>,
-    /// With `remote.storage.enable`: the limits of the records on this disk. They replace the two above.
+    /// Whether `retention.queues` is set. The log then deletes no record by itself, unless the object store
+    /// has it. The partition's leader moves the log's start when the queues allow it.
+    pub waits_for_queues: bool,
+    /// With `remote.storage.enable`: the limits of the records on this disk. They replace `retention_ms` and
+    /// `retention_bytes`.
     pub local_retention: Option<RetentionLimits>,
     /// Whether `cleanup.policy` contains `delete`, so that retention applies. Default true.
     pub cleanup_delete: bool,
@@ -49,6 +53,8 @@ pub struct LogConfig {
     pub max_compaction_lag_ms: Option<i64>,
     /// `delete.retention.ms`: how long tombstones stay after their first compaction. Default 1 day.
     pub delete_retention_ms: i64,
+    /// `dedup.window.ms`: how long a message id is remembered. Default 1 hour.
+    pub dedup_window_ms: i64,
     /// `flush.messages`: with write caching, sync after this many records. `None`, the default: never for
     /// this reason.
     pub flush_messages: Option<u64>,
@@ -93,6 +99,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             retention_ms: Some(7 * DAY_MS),
             retention_bytes: None,
+            waits_for_queues: false,
             local_retention: None,
             cleanup_delete: true,
             cleanup_compact: false,
@@ -100,6 +107,7 @@ impl Default for LogConfig {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: None,
             delete_retention_ms: DAY_MS,
+            dedup_window_ms: 3_600_000,
             flush_messages: None,
             flush_ms: None,
             write_caching: false,
@@ -158,6 +166,7 @@ impl From<&TopicConfig> for LogConfig {
             index_interval_bytes: topic.index_interval_bytes,
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
+            waits_for_queues: !topic.retention_queues.is_empty(),
             cleanup_delete: topic.cleanup_policy.delete,
             cleanup_compact: topic.cleanup_policy.compact,
             // The ratio lies between 0 and 1.
@@ -165,6 +174,7 @@ impl From<&TopicConfig> for LogConfig {
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
             delete_retention_ms: topic.delete_retention_ms,
+            dedup_window_ms: topic.dedup_window_ms,
             flush_messages: topic.flush_messages,
             flush_ms: topic.flush_ms,
             write_caching: topic.write_caching,

@@ -133,6 +133,9 @@ pub enum AppendError {
     /// The sequence or epoch of the batch does not fit the producer's state.
     #[error(transparent)]
     Producer(#[from] crate::producer_state::SequenceError),
+    /// The batch's message ids cannot be accepted.
+    #[error(transparent)]
+    MessageIds(#[from] crate::IdError),
     /// The batch is larger than a segment may be.
     #[error("a batch of {size} bytes is larger than segment.bytes ({limit})")]
     LargerThanSegment {
@@ -193,6 +196,7 @@ impl AppendError {
         match self {
             AppendError::Storage(err) => err.code(),
             AppendError::Producer(err) => err.code(),
+            AppendError::MessageIds(err) => err.code(),
             AppendError::EndsElsewhere { .. } => ErrorCode::OffsetConflict,
             AppendError::LargerThanSegment { .. } => ErrorCode::MessageTooLarge,
             AppendError::NotContinuous { .. } | AppendError::MissedDeletes => ErrorCode::InvalidRequest,

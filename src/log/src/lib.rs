@@ -21,6 +21,7 @@ mod journal;
 pub mod leader_epoch;
 mod log;
 mod manager;
+mod message_ids;
 pub mod meta_properties;
 mod open_files;
 mod parallel;
@@ -59,6 +60,7 @@ pub use manager::{
     DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState, IsForeign, KnownTopicId, LogManager,
     LogManagerConfig, LogToKeep, LongWork, NewLog,
 };
+pub use message_ids::{DEFAULT_MAX_MESSAGE_IDS, IdBudget, IdError, MessageIds};
 pub use pool::{BufferPool, PooledBuffer};
 pub use producer_state::SequenceError;
 pub use saved_metadata::{SAVED_METADATA, read_saved_metadata};

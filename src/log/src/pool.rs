@@ -13,6 +13,7 @@ pub(crate) struct Memory {
     pub pool: Arc<BufferPool>,
     pub tails: Arc<TailBudget>,
     pub unsynced: Arc<Unsynced>,
+    pub message_ids: Arc<crate::IdBudget>,
 }
 
 /// The smallest buffer in bytes.

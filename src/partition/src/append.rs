@@ -1,17 +1,17 @@
 //! Appends one batch to a partition that this broker leads: checks the batch, appends it, and tells when the
 //! write is acknowledged.
 
-use crate::errors;
 use crate::replicas::{Partition, Role};
 use crate::topic_settings::TopicSettings;
 use crate::trace::AppendSpan;
-use crate::transaction;
+use crate::{Engine, errors, message_ids, transaction};
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::batch::{BatchError, BatchIter, Limits, Records, TimestampType, ValidBatch};
+use thalweg_core::message_id::{self, Repeat};
 use thalweg_core::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
 pub use thalweg_log::Found;
-use thalweg_log::{AppendError, Appended, SequenceError};
+use thalweg_log::{AppendError, Appended, IdError, SequenceError};
 use thalweg_proto::ApiError;
 
 pub use thalweg_log::producer_state::{SequenceRules, SharedEpochRules};
@@ -49,6 +49,8 @@ pub struct Write {
     pub log_start: Offset,
     /// Whether the log already had the batch, because the producer sent it again.
     pub duplicate: bool,
+    /// The records that were left out, because they repeat a message id. Sorted by index.
+    pub repeats: Vec<Repeat>,
     /// The leader epoch of the append.
     pub leader_epoch: LeaderEpoch,
 }
@@ -84,6 +86,8 @@ pub struct BatchToAppend<'a> {
     pub expected: Option<Offset>,
     /// The span of this append, if the batch is traced.
     pub span: Option<&'a AppendSpan>,
+    /// The engine that deduplicates by message id. With `None`, the ids are stored like any other header.
+    pub dedup: Option<&'a Engine>,
 }
 
 /// How to append a batch that is checked. The fields are as in [`BatchToAppend`].
@@ -97,12 +101,14 @@ pub struct AppendOptions<'a> {
     pub end: Option<Offset>,
     /// The span of this append.
     pub span: Option<&'a AppendSpan>,
+    /// The engine that deduplicates by message id. With `None`, the ids are stored like any other header.
+    pub dedup: Option<&'a Engine>,
 }
 
 impl AppendOptions<'_> {
     /// For a batch that the broker has built itself.
     pub const OWN: AppendOptions<'static> =
-        AppendOptions { acks: Acks::All, rules: SequenceRules::FromZero, end: None, span: None };
+        AppendOptions { acks: Acks::All, rules: SequenceRules::FromZero, end: None, span: None, dedup: None };
 }
 
 /// Appends a batch. Does not wait, unless the process has so many open files that some must be closed first.
@@ -117,9 +123,9 @@ pub fn append_batch(
     incoming: BatchToAppend<'_>,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let BatchToAppend { acks, rules, expected, span, .. } = incoming;
+    let BatchToAppend { acks, rules, expected, span, dedup, .. } = incoming;
     let batch = admit(partition, role, incoming, now.wall)?;
-    let mut options = AppendOptions { acks, rules, end: expected, span };
+    let mut options = AppendOptions { acks, rules, end: expected, span, dedup };
     loop {
         let appended = append_valid(partition, role, &batch, options, now);
         match options.end.zip(appended.as_ref().err().and_then(ApiError::end_offset)) {
@@ -157,11 +163,14 @@ pub fn admit(
     incoming: BatchToAppend<'_>,
     now: Timestamp,
 ) -> Result<ValidBatch, ApiError> {
-    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, .. } = incoming;
+    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, dedup, .. } = incoming;
     let settings = &role.settings;
     check_writable(partition, role, acks)?;
     let limits = limits(settings, max_inflated_bytes);
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
+    if let Some(engine) = dedup {
+        message_ids::check_level(engine, &batch)?;
+    }
     let header = *batch.header();
     if header.attributes.is_transactional() {
         transaction::check(
@@ -194,10 +203,11 @@ pub fn append_valid(
     options: AppendOptions<'_>,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let AppendOptions { acks, rules, end, span } = options;
+    let AppendOptions { acks, span, .. } = options;
     check_writable(partition, role, acks)?;
     let log = partition.log();
-    let appended = log.append_with(batch, rules, end, role.leader_epoch, now).map_err(|error| {
+    let result = append_to_log(partition, role.leader_epoch, batch, options, now)?;
+    let (appended, repeats) = result.map_err(|error| {
         if let AppendError::Producer(SequenceError::DuplicateSequence { newest_offset, .. }) = &error
             && let Err(error) = check_acknowledged(partition, role, *newest_offset, acks)
         {
@@ -211,11 +221,40 @@ pub fn append_valid(
     }
     partition.appended();
     if !appended.duplicate {
-        partition
-            .traffic()
-            .appended(batch.header().record_count.unsigned_abs().into(), batch.header().size());
+        let stored = u64::from(batch.header().record_count.unsigned_abs()) - repeats.len() as u64;
+        partition.traffic().appended(stored, batch.header().size());
     }
-    Ok(Write::new(partition, role, &appended))
+    Ok(Write { repeats, ..Write::new(partition, role, &appended) })
+}
+
+/// Appends a batch without its repeats, and returns the log's result. Fails while the message ids are loaded.
+fn append_to_log(
+    partition: &Arc<Partition>,
+    epoch: LeaderEpoch,
+    batch: &ValidBatch,
+    options: AppendOptions<'_>,
+    now: Moment,
+) -> Result<Result<(Appended, Vec<Repeat>), AppendError>, ApiError> {
+    let AppendOptions { acks, rules, end, dedup, .. } = options;
+    let log = partition.log();
+    let append_all = || log.append_with(batch, rules, end, epoch, now).map(|appended| (appended, Vec::new()));
+    let Some(engine) = dedup.filter(|_| batch.has_message_ids()) else { return Ok(append_all()) };
+    // By the latest of all clocks, so that a wrong one cannot shorten the window.
+    let stored_at = engine.clock.latest().wall.max(now.steady);
+    let append_new = || log.append_deduplicated(batch, rules, end, epoch, now, stored_at);
+    let mut result = append_new();
+    if matches!(result, Err(AppendError::MessageIds(IdError::NotLoaded))) {
+        match message_ids::load(engine, partition, epoch) {
+            Ok(()) => result = append_new(),
+            Err(_) if acks == Acks::None => {}
+            Err(error) => return Err(error),
+        }
+    }
+    match result {
+        // This producer would not see the error and retry. A second record is better than none.
+        Err(AppendError::MessageIds(_)) if acks == Acks::None => Ok(append_all()),
+        result => Ok(result),
+    }
 }
 
 /// Checks that the records up to `offset` have reached what `acks` ask for. Producers count
@@ -251,13 +290,13 @@ pub fn check_batch(
     max_inflated_bytes: usize,
     now: Timestamp,
     field: &str,
-) -> Result<(), ApiError> {
+) -> Result<ValidBatch, ApiError> {
     let batch = ValidBatch::check(bytes, &limits(settings, max_inflated_bytes))
         .map_err(|error| errors::of_batch(&error, field))?;
     if settings.timestamp_type == TimestampType::CreateTime {
         check_timestamps(&batch, settings, max_inflated_bytes, now, field)?;
     }
-    Ok(())
+    Ok(batch)
 }
 
 /// The records for which a batch was refused: the index and the error of each, at most [`MAX_NAMED_RECORDS`].
@@ -274,6 +313,9 @@ pub fn invalid_records(
             (0..).zip(records.map_while(Result::ok)).filter_map(|(index, record)| match record.key {
                 None if settings.keys_required => {
                     Some((index, errors::of_batch(&BatchError::NoKey(index), "records")))
+                }
+                _ if message_id::requested(record.headers.iter()).is_err() => {
+                    Some((index, errors::of_batch(&BatchError::MessageId(index), "records")))
                 }
                 _ if checks_time && !settings.allows(record.timestamp, now) => {
                     Some((index, wrong_timestamp(record.timestamp, now)))
@@ -352,9 +394,23 @@ impl Write {
             log_append_time: appended.log_append_time,
             log_start: partition.log_start(),
             duplicate: appended.duplicate,
+            repeats: Vec::new(),
             leader_epoch: role.leader_epoch,
             partition: Arc::clone(partition),
         }
+    }
+
+    /// The offset of the record with this index. For a repeat, that of the first record with its message id.
+    pub fn offset_of(&self, index: u32) -> Offset {
+        Repeat::find(&self.repeats, index).unwrap_or(self.base_offset.advance(index.into()))
+    }
+
+    /// The first and last offset for clients that count from the batch's start: those of an earlier write if
+    /// the whole batch repeats it.
+    pub fn reported_offsets(&self) -> (Offset, Offset) {
+        let delta = self.last_offset.get() - self.base_offset.get();
+        let base = Repeat::of_whole_batch(&self.repeats, delta as usize + 1).unwrap_or(self.base_offset);
+        (base, base.advance(delta))
     }
 
     /// The last record of a partition as a write, if readers cannot see it yet and no other replica is in sync.

@@ -20,12 +20,14 @@ pub mod connections;
 pub mod engine;
 pub mod errors;
 mod mailbox;
+pub mod message_ids;
 pub mod problems;
 pub mod read;
 pub mod recovery;
 pub mod repair;
 pub mod replicas;
 pub mod replication;
+pub mod retention;
 pub mod tier;
 pub mod topic_settings;
 pub mod trace;
@@ -36,6 +38,6 @@ mod write_pace;
 pub use engine::Engine;
 /// The types of logs and disks that stand in this crate's signatures.
 pub use thalweg_log::{
-    CommitMode, DEFAULT_MAX_UNSYNCED_BYTES, DirState, LogManager, LogManagerConfig, LogMode, OpenError,
-    ReadBound, SetAside, StorageError, storage,
+    CommitMode, DEFAULT_MAX_MESSAGE_IDS, DEFAULT_MAX_UNSYNCED_BYTES, DirState, LogManager, LogManagerConfig,
+    LogMode, OpenError, ReadBound, SetAside, StorageError, storage,
 };

@@ -80,6 +80,7 @@ impl Leader {
             max_inflated_bytes: 1 << 20,
             joined,
             span: None,
+            dedup: None,
             rules: Default::default(),
         };
         append_batch(&self.partition, &self.role, batch, Moment::from(NOW))

@@ -48,6 +48,10 @@ pub enum Kind {
     LockedTwice,
     /// The count of a record's deliveries has not grown.
     LostCount,
+    /// A queue's totals do not fit its records.
+    WrongTotal,
+    /// A paused queue has delivered a record.
+    DeliveredWhilePaused,
     /// A queue with order by key has delivered a record together with another of its key, or after a later one.
     OutOfKeyOrder,
     /// Some time after the faults have ended, readers with `read_committed` still cannot pass a transaction.
@@ -70,6 +74,8 @@ pub enum Kind {
     DeliveredAfterCancellation,
     /// A conditional write is in the log although another record came first.
     TwoWinners,
+    /// Two records have the same message id.
+    StoredRepeat,
     /// A broker let a client read without the right.
     ForbiddenRead,
     /// A broker let a client write without the right.
@@ -104,6 +110,8 @@ impl Kind {
             Kind::DeliveredAfterAcceptance => "delivered-after-acceptance",
             Kind::LockedTwice => "locked-twice",
             Kind::LostCount => "lost-count",
+            Kind::WrongTotal => "wrong-total",
+            Kind::DeliveredWhilePaused => "delivered-while-paused",
             Kind::OutOfKeyOrder => "out-of-key-order",
             Kind::HangingTransaction => "hanging-transaction",
             Kind::TornTransaction => "torn-transaction",
@@ -115,6 +123,7 @@ impl Kind {
             Kind::DoubledDelayed => "doubled-delayed",
             Kind::DeliveredAfterCancellation => "delivered-after-cancellation",
             Kind::TwoWinners => "two-winners",
+            Kind::StoredRepeat => "stored-repeat",
             Kind::ForbiddenRead => "forbidden-read",
             Kind::ForbiddenWrite => "forbidden-write",
             Kind::RefusedRight => "refused-right",

@@ -5,6 +5,7 @@ use crate::kinds::FaultKind;
 use crate::run_state::all_partitions;
 use crate::workload::conditions::COUNTER;
 use crate::workload::delays::LATER;
+use crate::workload::message_ids::ONCE;
 use std::io;
 use std::path::{Path, PathBuf};
 use thalweg_core::metadata::shards::DELAYED_TOPIC;
@@ -66,8 +67,13 @@ pub fn damage(
 /// The folders that can be damaged: those of the usual topics, and those for delays and conditions if the disk has them.
 fn folders(disk: &SimStorage) -> Vec<PathBuf> {
     let folder = |topic: &str, index: i32| Path::new(DATA).join(format!("{topic}-{index}"));
-    let more =
-        [folder(DELAYED_TOPIC, 0), folder(DELAYED_TOPIC, 1), folder(LATER.name, 0), folder(COUNTER.name, 0)];
+    let more = [
+        folder(DELAYED_TOPIC, 0),
+        folder(DELAYED_TOPIC, 1),
+        folder(LATER.name, 0),
+        folder(COUNTER.name, 0),
+        folder(ONCE.name, 0),
+    ];
     let more = more.into_iter().filter(|folder| disk.list(folder).is_ok_and(|files| !files.is_empty()));
     all_partitions().map(|(_, topic, index)| folder(topic, index)).chain(more).collect()
 }

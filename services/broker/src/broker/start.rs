@@ -356,6 +356,8 @@ fn spawn_tasks(
     );
     supervisor.spawn_critical("registry", Arc::clone(&parts.features.schemas).watch());
     supervisor.spawn_critical("delays", Arc::clone(&parts.features.delays).watch());
+    let held_retention = Arc::clone(&parts.features.held_retention);
+    supervisor.spawn_critical("held-retention", held_retention.watch(intervals.housekeeping));
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&parts.engine)));
     supervisor.spawn_critical("certificates", Arc::clone(&parts.warnings).watch_certificates());
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(&parts.local)));
@@ -404,6 +406,7 @@ async fn open_logs(
     let manager_config = LogManagerConfig {
         commit_mode,
         max_unsynced_bytes: config.max_unsynced_bytes,
+        max_message_ids: config.max_message_ids,
         ..LogManagerConfig::new(config.data_dirs.clone(), cluster_id, config.node_id)
     };
     let now = clock.steady();

@@ -80,7 +80,7 @@ impl Call {
     /// The answer to an append. With `within`, the caller waits for the in-sync replicas for at most that time.
     fn appended(&self, (write, charge): (Write, Charge), within: Option<Duration>) -> Appended {
         Appended {
-            base_offset: write.base_offset,
+            base_offset: write.reported_offsets().0,
             log_append_time: write.log_append_time,
             log_start: write.log_start,
             replicated: within.map(|within| -> Outcome<'static, ()> {

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod delays;
+mod message_ids;
 mod tier;
 mod transactions;
 
@@ -163,7 +164,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 57] = [
+pub static FAMILIES: [&Family; 61] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -215,6 +216,10 @@ pub static FAMILIES: [&Family; 57] = [
     &FLUSH,
     &FLUSH_QUEUE,
     &UNSYNCED,
+    &message_ids::IDS,
+    &message_ids::LIMIT,
+    &message_ids::REPEATS,
+    &message_ids::REFUSALS,
     &RECOVERY,
     &RECOVERED,
     &REFUSED_CREDENTIALS,
@@ -358,6 +363,7 @@ impl Source for BrokerSource {
             samples.count(&CROSS_RACK, &[traffic], bytes.load(Ordering::Relaxed));
         }
         samples.count(&UNSYNCED, &[], parts.engine.replicas.logs().unsynced().bytes());
+        message_ids::report(parts.engine.replicas.logs(), samples);
         transactions::report_markers(&parts.features.transactions, samples);
         parts.engine.replicas.tier().iter().for_each(|store| tier::report(store, samples));
         delays::report(&parts.features.delays, samples);

@@ -68,7 +68,7 @@ pub struct ProduceArgs {
     /// text has no key
     #[arg(long, short_alias = 'K', env = "THALWEG_KEY_SEPARATOR", value_name = "S", value_parser = key_separator)]
     pub key_separator: Option<KeySeparator>,
-    /// Key for all records
+    /// Key for all records. Exported records with a key keep theirs
     #[arg(short, long, env = "THALWEG_KEY", value_name = "KEY", conflicts_with = "key_separator")]
     pub key: Option<String>,
     /// Write records without a value, which delete their keys from a compacted topic. With --key, one record
@@ -134,6 +134,10 @@ pub struct ProduceArgs {
     /// Needs --partition, one key for all records, or a topic with one partition
     #[arg(long, env = "THALWEG_EXPECT_OFFSET", value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["due", "transactional_id"])]
     pub expect_offset: Option<i64>,
+    /// Store the input once, even if the command is repeated within the topic's dedup.window.ms. The first record
+    /// gets this message id, and the others get it with their number
+    #[arg(long, env = "THALWEG_MESSAGE_ID", value_name = "ID")]
+    pub message_id: Option<String>,
     /// The flags for records with a schema
     #[command(flatten)]
     pub encoding: EncodingArgs,

@@ -133,6 +133,8 @@ pub struct DevArgs {
     #[command(flatten)]
     pub repair: RepairArgs,
     #[command(flatten)]
+    pub dedup: DedupArgs,
+    #[command(flatten)]
     pub groups: GroupConfigArgs,
     #[command(flatten)]
     pub transactions: TransactionConfigArgs,
@@ -284,6 +286,15 @@ pub struct RepairArgs {
     pub drop_damaged_records: Vec<TopicName>,
 }
 
+/// The flags of deduplication.
+#[derive(Debug, Clone, Args)]
+pub struct DedupArgs {
+    /// Most message ids that the broker remembers for deduplication, about 100 bytes each. One partition can use
+    /// half of them. Above that, writes with new ids wait until old ones expire
+    #[arg(long, env = "THALWEG_MAX_MESSAGE_IDS", value_name = "N", default_value_t = broker::DEFAULT_MAX_MESSAGE_IDS)]
+    pub max_message_ids: u64,
+}
+
 /// `thalweg broker` runs a broker; `thalweg broker list`, `drain` and `unregister` manage running ones.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -394,4 +405,6 @@ pub struct BrokerArgs {
     pub store: StoreArgs,
     #[command(flatten)]
     pub repair: RepairArgs,
+    #[command(flatten)]
+    pub dedup: DedupArgs,
 }

@@ -101,6 +101,10 @@ impl Batch {
         self.shared.state.expected
     }
 
+    pub(crate) fn has_message_ids(&self) -> bool {
+        self.shared.state.has_message_ids()
+    }
+
     pub(crate) fn created(&self) -> Instant {
         self.created
     }
@@ -123,7 +127,11 @@ impl Batch {
             match &result {
                 Err(error) => self.shared.tracked.failed(self.count, error),
                 Ok(written) if written.base_offset != Offset::NONE => {
-                    self.shared.tracked.written(|| (self.shared.state.at(), written.base_offset));
+                    match written.first_stored(self.count) {
+                        Some(offset) => self.shared.tracked.written(|| (self.shared.state.at(), offset)),
+                        // Like delayed records, repeats have no offset that tells whether the transaction counts.
+                        None => self.shared.tracked.delayed(|| self.shared.state.at()),
+                    }
                 }
                 Ok(written) if written.id_prefix.is_some() => {
                     self.shared.tracked.delayed(|| self.shared.state.at())

@@ -85,6 +85,7 @@ impl Producer {
 
         let batch = BatchState::conditional(queue.topic.clone(), queue.partition, expected);
         for ((index, record), span) in (0..).zip(&records).zip(&spans) {
+            batch.note_record(record);
             let callback = (!shared.config.interceptors.is_empty()).then(|| shared.with_interceptors(None));
             let callback =
                 if let Some(span) = span { Some(with_span(span.clone(), callback)) } else { callback };

@@ -2,7 +2,7 @@
 
 use super::error::DeliveryError;
 use super::failure_log;
-use super::record::RecordMetadata;
+use super::record::{ProducerRecord, RecordMetadata};
 use parking_lot::{Mutex, MutexGuard};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
+use thalweg_core::message_id::Repeat;
 use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
 /// Takes the outcome of a record, and the id that the broker has made for a delayed one.
@@ -24,12 +25,20 @@ pub(crate) struct Written {
     pub(crate) append_time: Option<Timestamp>,
     /// The start of the generated ids, if the records are delayed.
     pub(crate) id_prefix: Option<String>,
+    /// The records that repeat a message id. Sorted by index.
+    pub(crate) repeats: Vec<Repeat>,
 }
 
 impl Written {
     /// The records are written, but their offsets are unknown.
     pub(crate) const UNKNOWN: Written =
-        Written { base_offset: Offset::NONE, append_time: None, id_prefix: None };
+        Written { base_offset: Offset::NONE, append_time: None, id_prefix: None, repeats: Vec::new() };
+
+    /// The offset of the first of these `count` records that is no repeat, if it is known.
+    pub(crate) fn first_stored(&self, count: u32) -> Option<Offset> {
+        let index = (0..count).find(|index| Repeat::find(&self.repeats, *index).is_none())?;
+        (self.base_offset != Offset::NONE).then(|| self.base_offset.advance(index.into()))
+    }
 }
 
 /// The outcome of the records `first .. first + count` of a batch.
@@ -51,6 +60,7 @@ pub(crate) struct BatchState {
     done: OnceLock<Vec<Part>>,
     waiting: Mutex<Waiting>,
     only_commit_waits: AtomicBool,
+    has_message_ids: AtomicBool,
     /// How many failures of its records the application has got.
     reported_failures: AtomicU32,
 }
@@ -102,8 +112,21 @@ impl BatchState {
             done: OnceLock::new(),
             waiting: Mutex::default(),
             only_commit_waits: AtomicBool::new(false),
+            has_message_ids: AtomicBool::new(false),
             reported_failures: AtomicU32::new(0),
         })
+    }
+
+    /// Notes that the batch has got this record.
+    #[inline]
+    pub(crate) fn note_record(&self, record: &ProducerRecord<'_>) {
+        if record.message_id() != Ok(None) {
+            self.has_message_ids.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn has_message_ids(&self) -> bool {
+        self.has_message_ids.load(Ordering::Relaxed)
     }
 
     /// Notes that a commit waits for the batch. The batch must get no more records.
@@ -171,6 +194,12 @@ impl BatchState {
         Some(format!("{}{}", part.result.as_ref().ok()?.id_prefix.as_ref()?, index - part.first))
     }
 
+    /// The offset of the first write, if the record repeats a message id.
+    fn repeated(&self, index: u32) -> Option<Offset> {
+        let part = self.part(index)?;
+        Repeat::find(&part.result.as_ref().ok()?.repeats, index - part.first)
+    }
+
     fn outcome(&self, index: u32, timestamp: Timestamp) -> Option<Result<RecordMetadata, DeliveryError>> {
         let part = self.part(index)?;
         Some(match &part.result {
@@ -185,7 +214,7 @@ impl BatchState {
                 partition: self.partition,
                 offset: match written.base_offset {
                     Offset::NONE => Offset::NONE,
-                    base => base.advance(i64::from(index - part.first)),
+                    base => self.repeated(index).unwrap_or(base.advance(i64::from(index - part.first))),
                 },
                 timestamp: written.append_time.unwrap_or(timestamp),
             }),
@@ -249,6 +278,12 @@ impl Delivery {
     /// The outcome, if there is one already.
     pub fn try_outcome(&self) -> Option<Result<RecordMetadata, DeliveryError>> {
         self.batch.outcome(self.index, self.timestamp)
+    }
+
+    /// Whether the record was not stored, because it repeats a [`message_id`](super::message_id). False until
+    /// the record has an outcome, so call `(&mut delivery).await` first.
+    pub fn is_repeat(&self) -> bool {
+        self.batch.repeated(self.index).is_some()
     }
 
     /// The id that the broker has made, if the record is delayed and stored.

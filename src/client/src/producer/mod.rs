@@ -23,6 +23,7 @@ mod memory;
 mod partitioner;
 mod queue;
 mod record;
+mod registry;
 mod send;
 mod sender;
 mod shared;
@@ -39,11 +40,12 @@ pub use delivery::Delivery;
 pub use error::{DeliveryError, SendError};
 pub use interceptor::ProducerInterceptor;
 pub use partitioner::{Partitioner, PartitionerFn};
-pub use record::{OwnedHeader, OwnedRecord, ProducerRecord, Record, RecordMetadata};
+pub use record::{OwnedHeader, OwnedRecord, ProducerRecord, Record, RecordMetadata, message_id};
 pub use typed::{Serializer, TypedProducer, serializers};
 
 pub(crate) use dispatch::to_identity;
 pub(crate) use inbox::share_woken_task;
+pub(crate) use registry::Producers;
 pub(crate) use tracker::Outcomes;
 pub(crate) use transactional::Flush;
 pub(crate) use window::Identity;
@@ -100,6 +102,7 @@ impl Producer {
 
     fn spawn(shared: Shared) -> Producer {
         let shared = Arc::new(shared);
+        shared.client.producers().add(&shared);
         shared.tasks.spawn(Dispatcher::new(Arc::clone(&shared)).run());
         Producer { handle: Arc::new(Handle { shared }) }
     }

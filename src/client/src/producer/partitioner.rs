@@ -23,7 +23,7 @@ pub enum Partitioner {
     /// `batch_size` bytes, and then to another random one (KIP-794). Partitions without a leader are avoided.
     #[default]
     Default,
-    /// Each partition in turn. The key is ignored.
+    /// Each partition in turn. The key is ignored, unless the record has a message id.
     RoundRobin,
     /// The program's own partitioner.
     Custom(Arc<dyn PartitionerFn>),

@@ -162,6 +162,7 @@ impl QueueState {
             return Ok(None);
         }
         let index = open.builder.append(timestamp, record.key, record.value, record.headers).unsigned_abs();
+        open.state.note_record(record);
         if let Some(callback) = callback.take() {
             open.state.add_callback(index, timestamp, callback);
         }

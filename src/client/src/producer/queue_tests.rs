@@ -162,6 +162,7 @@ fn every_record_of_a_split_batch_gets_its_outcome() {
     assert_eq!(values(&mut right), [[2; 20], [3; 20], [4; 20]]);
     let written = |offset| crate::producer::delivery::Written {
         id_prefix: None,
+        repeats: Vec::new(),
         base_offset: thalweg_core::Offset(offset),
         append_time: None,
     };

@@ -1,6 +1,7 @@
 //! [`Record`] and [`ProducerRecord`], a record to send, and [`RecordMetadata`], its position in the log.
 
 use thalweg_core::batch::Header;
+use thalweg_core::message_id::{ID_HEADER, InvalidId, requested};
 use thalweg_core::{Offset, PartitionId, Timestamp, TopicName};
 
 /// A record to send, made of text or bytes. It borrows them; they are copied once, into the batch.
@@ -63,6 +64,20 @@ impl<'a> From<Record<'a>> for ProducerRecord<'a> {
     }
 }
 
+/// The header that gives a record a message id of 1 to 249 bytes. If the partition has stored this id within
+/// the topic's `dedup.window.ms`, the record is not stored, and gets the position of the first one. Without a
+/// key, the id selects the partition.
+///
+/// ```
+/// use thalweg_client::{Record, message_id};
+///
+/// let headers = [message_id("payment-17")];
+/// let record = Record::new("payments").value("paid").headers(&headers);
+/// ```
+pub const fn message_id(id: &str) -> Header<'_> {
+    Header { key: ID_HEADER.as_bytes(), value: Some(id.as_bytes()) }
+}
+
 /// A record to send, with all its fields. [`Record`] is shorter to write.
 #[derive(Debug, Clone, Copy)]
 pub struct ProducerRecord<'a> {
@@ -84,6 +99,12 @@ impl<'a> ProducerRecord<'a> {
     /// A record for a topic, without key, value and headers.
     pub const fn new(topic: &'a str) -> ProducerRecord<'a> {
         ProducerRecord { topic, partition: None, key: None, value: None, headers: &[], timestamp: None }
+    }
+
+    /// The record's message id, if it has one.
+    #[inline]
+    pub(super) fn message_id(&self) -> Result<Option<&'a str>, InvalidId> {
+        requested(self.headers.iter().copied())
     }
 
     /// Sets the key.

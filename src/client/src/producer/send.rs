@@ -241,6 +241,7 @@ impl Shared {
         span: Option<&SendSpan>,
         is_delayed: bool,
     ) -> Result<Delivery, Obstacle> {
+        record.message_id().map_err(|error| Obstacle::Final(SendError::Invalid(error.to_string())))?;
         self.topics.with(record.topic, |topic| {
             let topic = topic.ok_or(Obstacle::Topic)?;
             let (partition, sticky) = self.choose(topic, record);
@@ -343,7 +344,12 @@ impl Shared {
         if let Some(partition) = record.partition {
             return (PartitionId(partition), false);
         }
+        let id = record.message_id().ok().flatten().map(str::as_bytes);
         match (&self.config.partitioner, record.key) {
+            // A repeat must reach the partition of the first record.
+            (Partitioner::Default | Partitioner::RoundRobin, key) if id.is_some() => {
+                (partition_for_key(key.or(id).unwrap_or_default(), topic.count()), false)
+            }
             (Partitioner::Default, Some(key)) => (partition_for_key(key, topic.count()), false),
             (Partitioner::Default, None) => (topic.sticky(), true),
             (Partitioner::RoundRobin, _) => (topic.next_round_robin(), false),

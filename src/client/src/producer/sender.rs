@@ -25,6 +25,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::message_id::Repeat;
 use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
@@ -267,12 +268,16 @@ impl Sender {
             {
                 self.lingering.push(Reverse((due, slot)));
             }
-            let Drained::Batch((bytes, trace, expected)) = next else { continue };
-            if (lane.queue.is_delayed || expected.is_some()) && !link.accepts_delays_and_conditions {
-                let error = ApiError::new(
-                    ErrorCode::Unsupported,
-                    "the broker is too old for delays and conditions; upgrade it to 0.10",
-                );
+            let Drained::Batch((bytes, trace, expected, has_message_ids)) = next else { continue };
+            let unsupported = if has_message_ids && !link.accepts_message_ids {
+                Some("the broker is too old for message ids; upgrade it to 0.11")
+            } else if (lane.queue.is_delayed || expected.is_some()) && !link.accepts_delays_and_conditions {
+                Some("the broker is too old for delays and conditions; upgrade it to 0.10")
+            } else {
+                None
+            };
+            if let Some(message) = unsupported {
+                let error = ApiError::new(ErrorCode::Unsupported, message);
                 lane.window
                     .take_newest()
                     .into_iter()
@@ -392,6 +397,11 @@ impl Sender {
                     base_offset: Offset(result.base_offset),
                     append_time: append_time(result.log_append_time_ms),
                     id_prefix: Some(result.delay_id_prefix).filter(|prefix| !prefix.is_empty()),
+                    repeats: result
+                        .repeats
+                        .iter()
+                        .map(|repeat| Repeat { index: repeat.index, first: Offset(repeat.offset) })
+                        .collect(),
                 });
             }
             Err(error) => lane.refused(error, &self.shared),
@@ -414,7 +424,7 @@ fn next_batch(
     shared: &Shared,
     ahead: Option<CommitIdentities>,
     now: Instant,
-) -> Drained<(Bytes, Option<TraceContext>, Option<Offset>)> {
+) -> Drained<(Bytes, Option<TraceContext>, Option<Offset>, bool)> {
     loop {
         let waits_for_answer = !lane.window.is_idle() && !lane.window.may_send(shared.config.max_in_flight);
         // Clear the signal before the check, so that a record that arrives after the check signals again.
@@ -465,7 +475,14 @@ fn next_batch(
             }
         };
         match entry.batch.encode(entry.stamp) {
-            Ok(bytes) => return Drained::Batch((bytes, entry.batch.trace(), entry.batch.expected())),
+            Ok(bytes) => {
+                return Drained::Batch((
+                    bytes,
+                    entry.batch.trace(),
+                    entry.batch.expected(),
+                    entry.batch.has_message_ids(),
+                ));
+            }
             Err(error) => {
                 let error = ApiError::new(error.code(), error.to_string());
                 if let Some(mut batch) = lane.window.take_newest() {

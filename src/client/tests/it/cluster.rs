@@ -291,6 +291,7 @@ impl ProducerService for Broker {
             let mut requests = request.into_inner();
             let opened = ProduceStreamOpened {
                 accepts_delays_and_conditions: false,
+                accepts_message_ids: false,
                 max_in_flight_bytes: 1 << 20,
                 max_request_bytes: 1 << 20,
                 accepts_commits: false,

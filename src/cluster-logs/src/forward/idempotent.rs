@@ -49,7 +49,9 @@ pub fn add_positions(answer: &mut v1::ProduceResponse, count: u32) {
         let position = |at| v1::RecordPosition {
             partition: result.partition,
             offset: result.base_offset + i64::from(at),
+            repeat: false,
         };
         answer.positions = (0..count).map(position).collect();
+        records::mark_repeats(&mut answer.positions, &result.repeats);
     }
 }

@@ -146,11 +146,19 @@ fn advance(producer: v1::ProducerSequence, records: usize) -> v1::ProducerSequen
 
 /// Adds the answer for a piece to that for the earlier pieces.
 fn append(whole: &mut v1::ProduceResponse, mut piece: v1::ProduceResponse) {
-    if let (Some(before), Some(last)) = (whole.results.first(), piece.results.first_mut()) {
+    if let (Some(before), Some(last)) = (whole.results.first_mut(), piece.results.first_mut()) {
         last.base_offset = before.base_offset;
         last.duplicate &= before.duplicate;
+        last.repeats.iter_mut().for_each(|repeat| repeat.index += whole.positions.len() as u32);
+        last.repeats.splice(..0, before.repeats.drain(..));
     }
     whole.results = piece.results;
+    if !whole.delay_ids.is_empty() || !piece.delay_ids.is_empty() {
+        // A piece without delay headers has no ids.
+        whole.delay_ids.resize(whole.positions.len(), String::new());
+        piece.delay_ids.resize(piece.positions.len(), String::new());
+        whole.delay_ids.append(&mut piece.delay_ids);
+    }
     whole.positions.append(&mut piece.positions);
 }
 

@@ -9,6 +9,7 @@ use crate::caller::Access;
 use crate::peers::failure::{Failure, results_without_routing, without_routing};
 use crate::produce::admission::Validated;
 use crate::produce::fence::Writer;
+use crate::produce::records::has_message_ids;
 use crate::produce::request::{ProduceOptions, check_delays_level, has_no_answer};
 use crate::produce::{admission, unary, weight};
 use crate::retry::{Leader, LeaderCall, PARTS_AT_ONCE, Route};
@@ -16,6 +17,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use std::sync::atomic::Ordering;
 use thalweg_core::ErrorCode;
 use thalweg_partition::errors::unknown_topic;
+use thalweg_partition::message_ids;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
@@ -44,7 +46,12 @@ pub async fn produce(
     }
     // If this broker loses the leadership before the acks, it repeats an idempotent write at the next leader.
     let is_repeatable = request.partition.is_some() && is_idempotent(&request) && !has_no_answer(&request);
-    let is_local = is_local(logs, &request);
+    let has_ids = has_message_ids(&request);
+    if has_ids {
+        message_ids::require_level(&logs.local.engine)?;
+    }
+    // Records with ids take the way of forwarded ones, which is retried while a new leader loads its ids.
+    let is_local = !has_ids && is_local(logs, &request);
     if is_local && !is_repeatable {
         let answer = unary::produce(&logs.writes, request, Writer::Client(Access::Unlimited), deadline).await;
         let mut answer = answer.map_err(without_routing)?;
@@ -126,6 +133,9 @@ pub async fn send(
     mut request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
+    if has_message_ids(&request) {
+        message_ids::require_level(&logs.local.engine)?;
+    }
     if request.expected_offset.is_some() {
         check_delays_level(&logs.local.engine)?;
     }

@@ -89,7 +89,8 @@ pub fn merge(
     }
     let position = |(part, at): &(u32, u32)| {
         let (partition, positions) = &positions[*part as usize];
-        let no_position = v1::RecordPosition { partition: *partition, offset: Offset::NONE.get() };
+        let no_position =
+            v1::RecordPosition { partition: *partition, offset: Offset::NONE.get(), repeat: false };
         positions.get(*at as usize).copied().unwrap_or(no_position)
     };
     let positions = if has_positions { places.iter().map(position).collect() } else { Vec::new() };
@@ -119,7 +120,9 @@ mod tests {
 
     fn answer(partition: i32, base: i64, count: i64) -> Result<v1::ProduceResponse, ApiError> {
         let results = vec![v1::ProduceResult { partition, base_offset: base, ..Default::default() }];
-        let positions = (base..base + count).map(|offset| v1::RecordPosition { partition, offset }).collect();
+        let positions = (base..base + count)
+            .map(|offset| v1::RecordPosition { partition, offset, repeat: false })
+            .collect();
         Ok(v1::ProduceResponse { results, positions, delay_ids: Vec::new() })
     }
 

@@ -5,6 +5,7 @@ pub mod admission;
 mod appender;
 pub mod batch;
 mod conflict;
+mod delay_headers;
 pub mod delayed;
 pub mod fence;
 pub mod group_log;
@@ -29,6 +30,7 @@ use records::Target;
 use request::{Acks, ProduceOptions};
 use std::time::Duration;
 use thalweg_client::controllers::MetadataStore;
+use thalweg_core::message_id::Repeat;
 use thalweg_core::{BrokerId, Offset, PartitionId};
 use thalweg_partition::Engine;
 use thalweg_partition::append::{Progress, Write};
@@ -45,6 +47,8 @@ pub struct AppendedRequest {
     parts: Vec<Part>,
     // For each plain record: the index of its part, and its offset relative to the part's first record.
     places: Vec<(u32, i32)>,
+    // For each plain record: its id if a header has delayed it. Empty for requests without such records.
+    delay_ids: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -100,7 +104,7 @@ pub fn weight(request: &v1::ProduceRequest) -> usize {
 
 impl ProduceOptions {
     fn appended(&self, parts: Vec<Part>, places: Vec<(u32, i32)>) -> AppendedRequest {
-        AppendedRequest { acks: self.acks, timeout: self.timeout, parts, places }
+        AppendedRequest { acks: self.acks, timeout: self.timeout, parts, places, delay_ids: Vec::new() }
     }
 }
 
@@ -125,7 +129,7 @@ impl AppendedRequest {
     pub fn answer(self, unsettled: impl Fn() -> ApiError) -> Result<v1::ProduceResponse, ApiError> {
         let is_single = self.parts.len() == 1;
         let mut results = Vec::with_capacity(self.parts.len());
-        let mut bases = Vec::with_capacity(if self.places.is_empty() { 0 } else { self.parts.len() });
+        let mut written = Vec::with_capacity(if self.places.is_empty() { 0 } else { self.parts.len() });
         for part in &self.parts {
             let (partition, outcome) = match part {
                 Part::Refused { partition, error } => (*partition, Err(error.clone())),
@@ -141,7 +145,7 @@ impl AppendedRequest {
             match outcome {
                 Ok(write) => {
                     results.push(result_of(write, self.acks));
-                    bases.push((partition, Some(write.base_offset)));
+                    written.push((partition, Some(write)));
                 }
                 Err(error) if is_single => return Err(error),
                 Err(error) => {
@@ -153,33 +157,44 @@ impl AppendedRequest {
                         error: Some(error.to_proto()),
                         ..Default::default()
                     });
-                    bases.push((partition, None));
+                    written.push((partition, None));
                 }
             }
         }
-        let positions = match self.acks {
+        let mut positions = match self.acks {
             Acks::None => Vec::new(),
             _ => self
                 .places
                 .iter()
                 .map(|(part, delta)| {
-                    let (partition, base) = bases[*part as usize];
-                    let offset = base.map_or(Offset::NONE, |base| base.advance(i64::from(*delta)));
-                    v1::RecordPosition { partition: partition.get(), offset: offset.get() }
+                    let (partition, write) = written[*part as usize];
+                    let index = delta.unsigned_abs();
+                    v1::RecordPosition {
+                        partition: partition.get(),
+                        offset: write.map_or(Offset::NONE, |write| write.offset_of(index)).get(),
+                        repeat: write.is_some_and(|write| Repeat::find(&write.repeats, index).is_some()),
+                    }
                 })
                 .collect(),
         };
-        Ok(v1::ProduceResponse { results, positions, delay_ids: Vec::new() })
+        for (position, id) in positions.iter_mut().zip(&self.delay_ids) {
+            if !id.is_empty() {
+                position.offset = Offset::NONE.get();
+            }
+        }
+        Ok(v1::ProduceResponse { results, positions, delay_ids: self.delay_ids })
     }
 }
 
 /// The result of one write. It has offsets only if the caller asked for acks.
 fn result_of(write: &Write, acks: Acks) -> v1::ProduceResult {
     let wants_acks = acks != Acks::None;
+    let (base_offset, last_offset) = write.reported_offsets();
+    let repeats = write.repeats.iter().filter(|_| wants_acks);
     v1::ProduceResult {
         partition: write.partition.topic_partition().partition.get(),
-        base_offset: if wants_acks { write.base_offset.get() } else { Offset::NONE.get() },
-        last_offset: if wants_acks { write.last_offset.get() } else { Offset::NONE.get() },
+        base_offset: if wants_acks { base_offset.get() } else { Offset::NONE.get() },
+        last_offset: if wants_acks { last_offset.get() } else { Offset::NONE.get() },
         log_append_time_ms: if wants_acks { write.log_append_time.as_millis() } else { -1 },
         log_start_offset: write.log_start.get(),
         duplicate: wants_acks && write.duplicate,
@@ -190,6 +205,9 @@ fn result_of(write: &Write, acks: Acks) -> v1::ProduceResult {
         }),
         error: None,
         delay_id_prefix: String::new(),
+        repeats: repeats
+            .map(|repeat| v1::Repeat { index: repeat.index, offset: repeat.first.get() })
+            .collect(),
     }
 }
 

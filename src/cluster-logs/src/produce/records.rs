@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header, record_size_bound};
 use thalweg_core::compression::Compression;
 use thalweg_core::partitioner::partition_for_key;
-use thalweg_core::{ErrorCode, PartitionId, Timestamp};
+use thalweg_core::{ErrorCode, PartitionId, Timestamp, message_id};
 use thalweg_proto::scan::MAX_RECORDS;
 use thalweg_proto::{ApiError, v1};
 
@@ -18,7 +18,7 @@ pub const MAX_HEADER_KEY_BYTES: usize = 32_767;
 pub enum Target {
     /// All records go to this partition.
     Partition(PartitionId),
-    /// By the hash of the key. Records without a key go to `keyless`.
+    /// By the hash of the key, or else of the message id. Records without both go to `keyless`.
     ByKey {
         /// The number of partitions of the topic; above 0.
         count: u32,
@@ -60,6 +60,9 @@ pub fn check(records: &[v1::Record]) -> Result<(), ApiError> {
         if record.timestamp_ms.is_some_and(|at| at < 0) {
             return Err(ApiError::new(ErrorCode::InvalidTimestamp, "a timestamp cannot be negative")
                 .with_field(format!("records[{index}].timestamp_ms")));
+        }
+        if let Err(error) = message_id::requested(record.stored_headers()) {
+            return Err(ApiError::invalid(format!("records[{index}].headers"), error.to_string()));
         }
         if record.headers.iter().any(|header| header.stored_key().len() > MAX_HEADER_KEY_BYTES) {
             return Err(ApiError::invalid(
@@ -131,8 +134,30 @@ pub fn partition_of(record: &v1::Record, target: Target) -> PartitionId {
     match (target, &record.key) {
         (Target::Partition(partition), _) => partition,
         (Target::ByKey { count, .. }, Some(key)) => partition_for_key(key, count),
-        (Target::ByKey { keyless, .. }, None) => keyless,
+        (Target::ByKey { count, keyless }, None) => {
+            id_of(record).map_or(keyless, |id| partition_for_key(id.as_bytes(), count))
+        }
     }
+}
+
+/// Whether the request has plain records, of which at least one has a message id.
+pub fn has_message_ids(request: &v1::ProduceRequest) -> bool {
+    let Some(v1::produce_request::Payload::Records(set)) = &request.payload else { return false };
+    set.records.iter().any(|record| id_of(record).is_some())
+}
+
+/// Corrects the positions of the records that repeat a message id.
+pub fn mark_repeats(positions: &mut [v1::RecordPosition], repeats: &[v1::Repeat]) {
+    for repeat in repeats {
+        if let Some(position) = positions.get_mut(repeat.index as usize) {
+            position.offset = repeat.offset;
+            position.repeat = true;
+        }
+    }
+}
+
+fn id_of(record: &v1::Record) -> Option<&str> {
+    message_id::requested(record.stored_headers()).ok().flatten()
 }
 
 fn headers_of<'a>(record: &'a v1::Record, out: &mut Vec<Header<'a>>) {

@@ -124,6 +124,7 @@ impl Fixture for OnBroker {
             rules: SequenceRules::FromZero,
             expected: None,
             span: None,
+            dedup: None,
         };
         let write = append_batch(&partition, &partition.role(), batch, local.engine.clock.moment()).unwrap();
         wait_for_acks(&write, Acks::All).await;

@@ -87,6 +87,9 @@ pub enum BatchError {
     /// A record in a compacted topic has no key.
     #[error("record {0} has no key, which a compacted topic (cleanup.policy) requires")]
     NoKey(i32),
+    /// The message id of a record is not valid.
+    #[error("record {0} is not valid: {rule}", rule = crate::message_id::InvalidId)]
+    MessageId(i32),
     /// Producer id, epoch and sequence are inconsistent.
     #[error("producer id, epoch and sequence are inconsistent")]
     ProducerFields,
@@ -110,7 +113,7 @@ impl BatchError {
             | BatchError::Inflate(InflateError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
             BatchError::Codec(_) => ErrorCode::UnsupportedCompression,
             BatchError::LogAppendTime => ErrorCode::InvalidTimestamp,
-            BatchError::NoKey(_) => ErrorCode::InvalidRequest,
+            BatchError::NoKey(_) | BatchError::MessageId(_) => ErrorCode::InvalidRequest,
             _ => ErrorCode::CorruptBatch,
         }
     }

@@ -11,6 +11,7 @@
 mod builder;
 mod error;
 mod header;
+mod message_ids;
 mod reader;
 mod record;
 mod retain;

@@ -4,7 +4,7 @@ use super::header::{HEADER_LEN, TimestampType, check_crc, seal};
 use super::record::take_record;
 use super::{BatchError, BatchHeader, BatchRef, RecordView, Retained};
 use crate::compression::Compression;
-use crate::{ProducerId, Timestamp};
+use crate::{ProducerId, Timestamp, message_id};
 use bytes::Bytes;
 use std::cell::RefCell;
 
@@ -43,8 +43,9 @@ thread_local! {
 /// A batch that has passed all checks. A leader only appends such batches.
 #[derive(Debug, Clone)]
 pub struct ValidBatch {
-    header: BatchHeader,
-    bytes: Bytes,
+    pub(super) header: BatchHeader,
+    pub(super) bytes: Bytes,
+    pub(super) has_message_ids: bool,
 }
 
 /// The sender of a batch.
@@ -82,7 +83,7 @@ impl ValidBatch {
         let header = check_crc(&bytes)?;
         let codec = check_header(sender, &header, limits)?;
         let body = &bytes[HEADER_LEN..];
-        let max_timestamp = match codec {
+        let (max_timestamp, has_message_ids) = match codec {
             Compression::None => check_records(&header, body, limits)?,
             codec => {
                 let check = |records: &[u8]| check_records(&header, records, limits);
@@ -90,16 +91,21 @@ impl ValidBatch {
             }
         };
         if max_timestamp == header.max_timestamp {
-            return Ok(ValidBatch { header, bytes });
+            return Ok(ValidBatch { header, bytes, has_message_ids });
         }
         let mut bytes = bytes.to_vec();
         let header = seal(&mut bytes, BatchHeader { max_timestamp, ..header });
-        Ok(ValidBatch { header, bytes: bytes.into() })
+        Ok(ValidBatch { header, bytes: bytes.into(), has_message_ids })
     }
 
     /// The header as it was sent.
     pub fn header(&self) -> &BatchHeader {
         &self.header
+    }
+
+    /// Whether a record had a message id when the batch was checked.
+    pub fn has_message_ids(&self) -> bool {
+        self.has_message_ids
     }
 
     /// All bytes of the batch.
@@ -129,7 +135,7 @@ impl ValidBatch {
             Retained::Some(bytes) => bytes,
             Retained::None => self.as_ref().emptied(),
         };
-        Ok(ValidBatch { header: BatchHeader::parse(&bytes)?, bytes })
+        Ok(ValidBatch { header: BatchHeader::parse(&bytes)?, bytes, has_message_ids: self.has_message_ids })
     }
 
     /// Compresses the records with another codec. Only the length, the codec and the checksum of the batch
@@ -156,7 +162,7 @@ impl ValidBatch {
         }
         let attributes = self.header.attributes.with_compression(to);
         let header = seal(&mut bytes, BatchHeader { attributes, ..self.header });
-        Ok(ValidBatch { header, bytes: Bytes::from(bytes) })
+        Ok(ValidBatch { header, bytes: Bytes::from(bytes), has_message_ids: self.has_message_ids })
     }
 }
 
@@ -210,8 +216,13 @@ fn check_header(sender: Sender, header: &BatchHeader, limits: &Limits) -> Result
     if coherent { Ok(codec) } else { Err(BatchError::ProducerFields) }
 }
 
-/// Checks the records, and returns their largest timestamp.
-fn check_records(header: &BatchHeader, mut rest: &[u8], limits: &Limits) -> Result<Timestamp, BatchError> {
+/// Checks the records. Returns their largest timestamp, and whether any has a message id.
+fn check_records(
+    header: &BatchHeader,
+    mut rest: &[u8],
+    limits: &Limits,
+) -> Result<(Timestamp, bool), BatchError> {
+    let mut has_message_ids = false;
     let mut max_timestamp = Timestamp(i64::MIN);
     for index in 0..header.record_count {
         let record = take_record(&mut rest).map_err(|what| BatchError::Record { index, what })?;
@@ -221,10 +232,15 @@ fn check_records(header: &BatchHeader, mut rest: &[u8], limits: &Limits) -> Resu
         if limits.keys_required && record.key.is_none() && !header.attributes.is_control() {
             return Err(BatchError::NoKey(index));
         }
+        if !record.headers.is_empty() {
+            let id =
+                message_id::requested(record.headers.iter()).map_err(|_| BatchError::MessageId(index))?;
+            has_message_ids |= id.is_some();
+        }
         max_timestamp = max_timestamp.max(record.timestamp(header));
     }
     if !rest.is_empty() {
         return Err(BatchError::TrailingBytes(rest.len()));
     }
-    Ok(max_timestamp)
+    Ok((max_timestamp, has_message_ids))
 }

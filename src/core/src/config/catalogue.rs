@@ -113,9 +113,12 @@ catalogue! {
     "compression.type" Kind::Choice(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]), None, "producer",
         Word(word) => config { config.compression_type = TopicCompression::from_word(word) },
         "The codec in which batches are stored. \"producer\" keeps the codec of the producer. With any other value, the leader compresses batches again that have another codec.";
+    "dedup.window.ms" at_least(0), Milliseconds, "3600000",
+        Int(number) => config { config.dedup_window_ms = number },
+        "How long a partition remembers a message id. A record that repeats it within this time is acknowledged and not stored. 0 stores all repeats.";
     "delay.header.enable" Kind::Bool, None, "false",
         Bool(flag) => config { config.delay_header_enable = flag },
-        "Whether Kafka's producers can delay a record with the header thalweg-delay or thalweg-deliver-at. Otherwise these headers have no meaning for them. Thalweg's own API does not need this.";
+        "Whether producers can delay a record with the header thalweg-delay or thalweg-deliver-at. Otherwise these headers have no meaning. A write with its own delay option does not need this.";
     "delay.max.bytes" at_least(0), Bytes, "10737418240",
         Int(number) => config { config.delay_max_bytes = number as u64 },
         "The most bytes of delayed records that may wait for one partition. A record counts without compression, and with about 90 bytes more.";
@@ -194,6 +197,12 @@ catalogue! {
     "retention.ms" or_minus_one(0, "no limit"), Milliseconds, "604800000",
         Int(number) => config { config.retention_ms = unless_negative(number) },
         "How long records are kept after they were written, regardless of their timestamps. A segment is deleted when its last record reaches this age.";
+    "retention.queues" Kind::Queues, None, "",
+        Queues(ids) => config { config.retention_queues = ids },
+        "The queues for which retention waits. A record stays beyond retention.ms and retention.bytes until each of them has accepted it, copied it to its dead-letter topic, or discarded it. Not for compacted topics.";
+    "retention.queues.max.bytes" at_least(1), Bytes, "10737418240",
+        Int(number) => config { config.retention_queues_max_bytes = number as u64 },
+        "The maximum size of the expired records that a partition keeps for retention.queues. When it is exceeded, the oldest segments are deleted, and their jobs count as expired.";
     "segment.bytes" between(MIN_SEGMENT_BYTES, MAX_I32), Bytes, "1073741824",
         Int(number) => config { config.segment_bytes = number as u64 },
         "The size of a segment file at which the next segment is started. With write.caching, a log that becomes busy can start it earlier.";

@@ -20,7 +20,10 @@ pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 
 use crate::batch::TimestampType;
 use crate::compression::Compression;
-use crate::metadata::features::{DELAYS_LEVEL, KAFKA_VALUES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL};
+use crate::group::GroupId;
+use crate::metadata::features::{
+    DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
+};
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
 
@@ -146,6 +149,8 @@ pub struct TopicConfig {
     pub cleanup_policy: CleanupPolicy,
     /// `compression.type`. Default: the codec of the producer.
     pub compression_type: TopicCompression,
+    /// `dedup.window.ms`. Default one hour.
+    pub dedup_window_ms: i64,
     /// `delay.header.enable`. Default false.
     pub delay_header_enable: bool,
     /// `delay.max.bytes`. Default 10 GiB.
@@ -200,6 +205,10 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`. Default 7 days.
     pub retention_ms: Option<i64>,
+    /// `retention.queues`: the queues for which retention waits. Default: none.
+    pub retention_queues: Vec<GroupId>,
+    /// `retention.queues.max.bytes`. Default 10 GiB.
+    pub retention_queues_max_bytes: u64,
     /// `segment.bytes`. Default 1 GiB.
     pub segment_bytes: u64,
     /// `segment.index.bytes`. Default 10 MiB.
@@ -227,6 +236,7 @@ impl Default for TopicConfig {
         TopicConfig {
             cleanup_policy: CleanupPolicy::default(),
             compression_type: TopicCompression::Producer,
+            dedup_window_ms: 3_600_000,
             delay_header_enable: false,
             delay_max_bytes: 10 << 30,
             delay_max_rate: 50_000,
@@ -254,6 +264,8 @@ impl Default for TopicConfig {
             remote_storage_enable: false,
             retention_bytes: None,
             retention_ms: Some(7 * DAY_MS),
+            retention_queues: Vec::new(),
+            retention_queues_max_bytes: 10 << 30,
             segment_bytes: 1 << 30,
             segment_index_bytes: 10 << 20,
             segment_jitter_ms: 0,
@@ -314,6 +326,9 @@ impl TopicConfig {
         if self.remote_storage_enable {
             self.check_remote_storage()?;
         }
+        if self.cleanup_policy.compact && !self.retention_queues.is_empty() {
+            return Err(ConfigError::CompactedWithQueues);
+        }
         match self.max_compaction_lag_ms {
             Some(limit) if self.min_compaction_lag_ms > limit => Err(ConfigError::Conflict {
                 key: "min.compaction.lag.ms",
@@ -352,6 +367,8 @@ pub fn level_of(key: &str, value: &str) -> u16 {
 pub fn level_of_key(key: &str) -> u16 {
     match key {
         "remote.max.lag.ms" => TIER_LEVEL,
+        _ if key.starts_with("retention.queues") => HELD_RETENTION_LEVEL,
+        "dedup.window.ms" => MESSAGE_IDS_LEVEL,
         _ if key.starts_with("delay.") => DELAYS_LEVEL,
         _ if key.ends_with(".validation") => VALIDATION_LEVEL,
         _ if key.starts_with("remote.") || key.starts_with("local.") => KAFKA_VALUES_LEVEL,

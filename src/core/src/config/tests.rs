@@ -19,7 +19,7 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
     }
-    assert_eq!(CATALOGUE.len(), 36);
+    assert_eq!(CATALOGUE.len(), 39);
 }
 
 #[test]
@@ -223,6 +223,8 @@ fn s04_no_setting_names_a_file_an_address_or_a_command() {
         match key.kind {
             Kind::Replicas | Kind::Version => assert!(normalize(key.name, "/bin/sh").is_err()),
             Kind::Int { .. } | Kind::Ratio | Kind::Bool | Kind::CleanupPolicy => {}
+            // Ids are only compared with those of queues.
+            Kind::Queues => assert!(normalize(key.name, "a\nb").is_err()),
             Kind::Choice(words) => assert!(!words.is_empty(), "{}", key.name),
         }
     }
@@ -236,4 +238,16 @@ fn a_size_beyond_what_the_log_can_use_counts_as_its_limit() {
     assert!(given.iter().all(|(key, value)| level_of(key, value) == KAFKA_VALUES_LEVEL));
     assert!(CATALOGUE.iter().all(|key| level_of(key.name, key.default) == level_of_key(key.name)));
     assert_eq!(CATALOGUE.iter().filter(|key| level_of_key(key.name) == 1).count(), 24);
+}
+
+#[test]
+fn retention_waits_for_a_short_list_of_queues_unless_the_topic_is_compacted() {
+    assert_eq!(normalize("retention.queues", " b , a,b").as_deref(), Ok("b,a"));
+    assert_eq!(level_of("retention.queues", "a"), HELD_RETENTION_LEVEL);
+    let too_many = Vec::from_iter((0..17).map(|number| format!("q{number}"))).join(",");
+    for refused in ["a,,b", ",", &too_many] {
+        assert!(refusal("retention.queues", refused).contains("up to 16 ids"), "{refused}");
+    }
+    let compacted = overrides(&[("retention.queues", "a"), ("cleanup.policy", "compact,delete")]);
+    assert_eq!(TopicConfig::resolve(&compacted), Err(ConfigError::CompactedWithQueues));
 }

@@ -11,7 +11,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use thalweg_core::batch::{BatchError, BatchRef};
-use thalweg_core::{Moment, Offset, TopicPartition};
+use thalweg_core::{Moment, Offset, TopicPartition, message_id};
 
 /// Bytes of a log that one step reads, unless a single batch is larger.
 const STEP_BYTES: u64 = 4 << 20;
@@ -263,6 +263,9 @@ impl CleanJob {
         let file = segment.open_file()?;
         let size = segment.size();
         let mut scan = BatchScan::checked(&*file, position, size);
+        let age_ms = self.now.steady.millis_since(segment.last_written(self.now.steady));
+        let is_in_dedup_window = age_ms < self.log.0.config().dedup_window_ms;
+        let mut has_recent_id = false;
         let mut reached = position;
         while reached - position < STEP_BYTES {
             let Some(batch) = scan.next().map_err(|err| segment.scan_error(err))? else { break };
@@ -284,6 +287,7 @@ impl CleanJob {
             let full = view.walk_with_permit(&mut self.scratch, MAX_INFLATED_BYTES, |records| {
                 for record in records {
                     let record = record?;
+                    has_recent_id |= is_in_dedup_window && message_id::stored(&record).is_some();
                     // An earlier job ended inside this batch and has mapped these records. If they were
                     // mapped again, a small map would always be full at the same record.
                     if record.offset < first_dirty {
@@ -297,6 +301,10 @@ impl CleanJob {
                 }
                 Ok::<_, BatchError>(None)
             });
+            if has_recent_id {
+                self.log.0.protect_message_ids();
+                return Err(CleanError::Interrupted);
+            }
             let corrupt = |reason| crate::segment::ScanError::Bad { position: batch.position, reason };
             if let Some(full) = full.map_err(|reason| segment.scan_error(corrupt(reason)))? {
                 tracing::info!(

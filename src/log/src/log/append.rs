@@ -10,8 +10,10 @@ use crate::producer_state::{
     EndedTransaction, ProducerBatch, SequenceCheck, SequenceError, SequenceRules, SharedEpochRules,
 };
 use crate::segment::{Scanned, Segment};
+use parking_lot::MutexGuard;
 use std::io::IoSlice;
 use std::iter::Peekable;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
@@ -50,7 +52,7 @@ pub(super) struct Incoming {
 }
 
 impl Appender {
-    fn check_producer(
+    pub(super) fn check_producer(
         &self,
         header: &BatchHeader,
         rules: SequenceRules,
@@ -93,28 +95,43 @@ impl Log {
         let base = self.next_offset(&mut appender, batch.header().last_offset_delta, epoch, now)?;
         let stamped = stamp(batch, base, epoch, config.message_timestamp_type, wall);
         let header = &stamped.header;
-        let log_append_time = match config.message_timestamp_type {
-            TimestampType::LogAppendTime => header.max_timestamp,
-            TimestampType::CreateTime => Timestamp::NONE,
-        };
-        let log_start_offset = self.log_start_offset();
         if let SequenceCheck::Duplicate { base_offset, last_offset, timestamp } =
             appender.check_producer(header, rules)?
         {
-            let log_append_time =
-                if log_append_time == Timestamp::NONE { log_append_time } else { timestamp };
-            return Ok(Appended {
-                base_offset,
-                last_offset,
-                log_append_time,
-                log_start_offset,
-                duplicate: true,
-            });
+            return Ok(self.earlier_append(&config, base_offset..=last_offset, timestamp));
         }
         if end.is_some_and(|end| end != base) {
             return Err(AppendError::EndsElsewhere { end: base });
         }
         let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, None, now)?;
+        Ok(self.finish_append(appender, header, rules, wants_flush))
+    }
+
+    /// The result for a batch that the log has already, at these offsets and with this timestamp.
+    pub(super) fn earlier_append(
+        &self,
+        config: &LogConfig,
+        offsets: RangeInclusive<Offset>,
+        timestamp: Timestamp,
+    ) -> Appended {
+        Appended {
+            base_offset: *offsets.start(),
+            last_offset: *offsets.end(),
+            log_append_time: append_time(config.message_timestamp_type, timestamp),
+            log_start_offset: self.log_start_offset(),
+            duplicate: true,
+        }
+    }
+
+    /// Completes the append of a producer's batch after its write, and releases the append lock.
+    pub(super) fn finish_append(
+        &self,
+        mut appender: MutexGuard<'_, Appender>,
+        header: &BatchHeader,
+        rules: SequenceRules,
+        wants_flush: bool,
+    ) -> Appended {
+        let log_start_offset = self.log_start_offset();
         if let SequenceRules::SharedEpoch(SharedEpochRules { confirmed_after: Some(number), .. }) = rules {
             appender.producers.note_earlier_markers(header.producer_id, number);
         }
@@ -122,8 +139,13 @@ impl Log {
         if wants_flush {
             self.request_flush();
         }
-        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
-        Ok(Appended { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
+        Appended {
+            base_offset: header.base_offset,
+            last_offset: header.last_offset(),
+            log_append_time: append_time(header.attributes.timestamp_type(), header.max_timestamp),
+            log_start_offset,
+            duplicate: false,
+        }
     }
 
     /// Checks the producer of a batch as an append would, and returns whether the log has the batch already.
@@ -352,6 +374,9 @@ impl Log {
             bytes += header.size() as u64;
         }
         if is_transactional {
+            if let Some(ids) = &mut appender.message_ids {
+                ended.iter().for_each(|ended| ids.end_transaction(ended.producer_id, ended.outcome));
+            }
             self.note_ended(appender, &ended);
         } else {
             // A full disk may have space again.
@@ -425,6 +450,14 @@ impl Log {
             appender.first_written = Some(incoming.written);
         }
         Ok(Arc::clone(&appender.active))
+    }
+}
+
+/// The value of [`Appended::log_append_time`] for a batch with this timestamp.
+fn append_time(kind: TimestampType, timestamp: Timestamp) -> Timestamp {
+    match kind {
+        TimestampType::LogAppendTime => timestamp,
+        TimestampType::CreateTime => Timestamp::NONE,
     }
 }
 

@@ -172,8 +172,9 @@ impl Log {
         if let Some(damaged) = self.first_damaged() {
             count = count.min(segments.partition_point(|segment| segment.base() < damaged));
         }
-        if config.min_compaction_lag_ms > 0 {
-            let youngest = now.as_millis().saturating_sub(config.min_compaction_lag_ms);
+        let lag_ms = self.compaction_lag_ms();
+        if lag_ms > 0 {
+            let youngest = now.as_millis().saturating_sub(lag_ms);
             let young = |segment: &Arc<Segment>| segment.last_written(now).as_millis() > youngest;
             count = segments[..count].iter().position(young).unwrap_or(count);
         }

@@ -75,7 +75,8 @@ impl Log {
         let aborted = Aborted::new(aborted);
         let mut reached = from;
         for header in BatchIter::new(batches).map_while(Result::ok).map(|batch| batch.header) {
-            let is_ignored = header.attributes.is_control() || aborted.contains(&header);
+            let is_ignored =
+                header.attributes.is_control() || header.has_only_repeats() || aborted.contains(&header);
             if header.base_offset > reached || !is_ignored {
                 break;
             }
@@ -128,6 +129,7 @@ impl Log {
                 let Ok(header) = batch.map(|batch| batch.header) else { return (None, from) };
                 let Ok(is_aborted) = aborted.contains(self, &header) else { return (None, from) };
                 let is_ignored = header.attributes.is_control()
+                    || header.has_only_repeats()
                     || is_aborted
                     || (planted(Bug::ConditionIgnoresUncommitted) && from >= self.high_watermark());
                 match () {

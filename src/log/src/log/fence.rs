@@ -79,6 +79,12 @@ pub struct LogPosition {
     pub flushed: Offset,
 }
 
+impl Fence {
+    pub(super) fn is_leading(self) -> bool {
+        self.mode == LogMode::Leading
+    }
+}
+
 impl Log {
     /// Starts an epoch. From then on the log accepts writes only in this mode and epoch. Appends and
     /// truncations in any other epoch or mode are refused. Waits for an append in progress. Does no I/O.
@@ -135,6 +141,7 @@ impl Log {
             // No other replica follows this one from now on.
             self.tail.clear();
         }
+        appender.unload_message_ids(end);
         appender.fence = Some(Fence { epoch, mode });
         appender.copying.is_streaming = false;
         let start = appender.epochs.epochs().latest().filter(|latest| latest.epoch == epoch);

@@ -306,6 +306,9 @@ impl Log {
         if expired > 0 {
             tracing::debug!(partition = %self.topic_partition(), count = expired, "forgot idle producers");
         }
+        if let Some(ids) = &mut appender.message_ids {
+            ids.expire(config.dedup_window_ms, now);
+        }
         if !std::mem::take(&mut appender.busy) {
             self.release_space(&mut appender);
         }

@@ -17,6 +17,7 @@ mod clean;
 mod condition;
 mod cut;
 mod damage;
+mod dedup;
 mod detached;
 mod fence;
 mod flush;
@@ -59,6 +60,7 @@ use crate::committer::FlushListener;
 use crate::config::LogConfig;
 use crate::error::StorageError;
 use crate::leader_epoch::LeaderEpochFile;
+use crate::message_ids::MessageIds;
 use crate::pool::Memory;
 use crate::producer_state::ProducerStates;
 use crate::segment::{Location, Segment};
@@ -119,6 +121,8 @@ pub struct Log {
     cleaning: AtomicBool,
     /// Whether compaction failed for a permanent reason.
     uncleanable: AtomicBool,
+    /// Whether compaction has met a message id within the deduplication window.
+    protects_message_ids: AtomicBool,
     /// Other logs are compacted first until this time, in milliseconds.
     cleaning_postponed_until: AtomicI64,
     /// Whether the policy contained `compact` at any time since the log was opened.
@@ -155,6 +159,9 @@ struct Appender {
     /// The log's end when it last began to lead.
     led_from: Offset,
     producers: ProducerStates,
+    /// The recent message ids. `None` until a write in this leader epoch has needed them.
+    message_ids: Option<Box<MessageIds>>,
+    id_bound: dedup::IdBound,
     copying: missed_deletes::Copying,
     /// Closed segments that are not synced yet, oldest first.
     unsynced: Vec<Arc<Segment>>,

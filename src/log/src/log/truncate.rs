@@ -295,6 +295,7 @@ impl Log {
         let (storage, dir) = (&*self.location.storage, &self.location.dir);
         ProducerStates::delete_snapshots_before(storage, dir, first_snapshot).map_err(StorageError::from)?;
         appender.producers = ProducerStates::new(offset);
+        appender.reset_message_ids();
         self.undecided.reset(None, &[]);
         self.undecided.note_restored(&appender.producers, offset);
         self.undecided.aborts_written(self.undecided.unwritten_abort());
@@ -349,6 +350,7 @@ impl Log {
         let (segments, high_watermark) = (self.segments(), self.high_watermark());
         let restored = producers::restore(&self.location, &segments, end, high_watermark, appender.now)?;
         appender.producers = restored.producers;
+        appender.reset_message_ids();
         if let Some(Unread { segment, error: Some(error) }) = restored.unread {
             self.report_damage(segment, &error.to_string());
         }

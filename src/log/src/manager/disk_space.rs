@@ -13,6 +13,11 @@ impl LogManager {
         self.dirs.iter().map(|dir| dir.volume.disk_space.state()).collect()
     }
 
+    /// The message ids that all logs have in memory.
+    pub fn message_ids(&self) -> &crate::IdBudget {
+        &self.memory.message_ids
+    }
+
     /// The bytes of all logs that are not synced yet.
     pub fn unsynced(&self) -> &crate::Unsynced {
         &self.memory.unsynced

@@ -92,6 +92,8 @@ pub struct LogManagerConfig {
     pub tail_bytes: usize,
     /// The limit of [`LogManager::unsynced`]. Default [`DEFAULT_MAX_UNSYNCED_BYTES`](crate::DEFAULT_MAX_UNSYNCED_BYTES).
     pub max_unsynced_bytes: u64,
+    /// The limit of [`LogManager::message_ids`].
+    pub max_message_ids: u64,
     /// The commit journal takes the new records of a log if they have at most this many bytes. If only a few
     /// logs wait, the limit is an eighth of it. 0 disables the journal. Default [`DEFAULT_JOURNALED_BYTES`].
     pub journaled_bytes: u64,
@@ -124,6 +126,7 @@ impl LogManagerConfig {
             free_buffer_bytes: DEFAULT_FREE_BUFFER_BYTES,
             tail_bytes: DEFAULT_TAIL_BYTES,
             max_unsynced_bytes: crate::DEFAULT_MAX_UNSYNCED_BYTES,
+            max_message_ids: crate::DEFAULT_MAX_MESSAGE_IDS,
             journaled_bytes: DEFAULT_JOURNALED_BYTES,
             retention_check_ms: DEFAULT_RETENTION_CHECK_MS,
             checkpoint_ms: DEFAULT_CHECKPOINT_MS,

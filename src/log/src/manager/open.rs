@@ -50,7 +50,9 @@ impl LogManager {
         }
         let pool = BufferPool::new(config.free_buffer_bytes);
         let unsynced = crate::Unsynced::new(config.max_unsynced_bytes);
-        let memory = Arc::new(Memory { pool, tails: TailBudget::new(config.tail_bytes), unsynced });
+        let message_ids = crate::IdBudget::new(config.max_message_ids);
+        let memory =
+            Arc::new(Memory { pool, tails: TailBudget::new(config.tail_bytes), unsynced, message_ids });
         let (mut logs, mut missing, mut deleted) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for dir in &dirs {
             // The time is only reported.

@@ -24,6 +24,7 @@ mod journal;
 mod lost_markers;
 mod manager;
 mod many;
+mod message_ids;
 mod missed_deletes;
 mod model;
 mod reads;

@@ -187,7 +187,7 @@ pub fn manifest_unknown(partition: &Partition) -> ApiError {
 }
 
 /// Runs requests to the store for a reader of the records at `offset`.
-pub(super) async fn within_time_limit<T>(
+pub(crate) async fn within_time_limit<T>(
     partition: &Partition,
     offset: Offset,
     work: impl Future<Output = Result<T, TierError>>,

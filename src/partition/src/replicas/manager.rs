@@ -36,7 +36,7 @@ use thalweg_core::{
 use thalweg_log::{AppendError, KnownTopic, Log, LogManager, LogMode, NewLog, ReadError};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::LostCopies;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// How many logs are created before their partitions are served. The number is large, so that many logs share
 /// a sync. It is limited, so that the first partitions need not wait for the last ones.
@@ -62,6 +62,7 @@ pub struct ReplicaManager {
     catch_up: Arc<CatchUpCounts>,
     unreachable: Arc<Unreachable>,
     pace: WritePace,
+    id_reads: Arc<Semaphore>,
     /// The newest incarnation of each follower that has sent a ping.
     pinging: Mutex<BTreeMap<BrokerId, BrokerRef>>,
     tier: Option<Arc<BrokerTier>>,
@@ -104,6 +105,7 @@ impl ReplicaManager {
             catch_up: Arc::default(),
             unreachable: Arc::default(),
             pace: WritePace::default(),
+            id_reads: Arc::new(Semaphore::new(crate::message_ids::DISK_READS)),
             pinging: Mutex::default(),
             tier: None,
         }
@@ -122,6 +124,11 @@ impl ReplicaManager {
     /// The logs.
     pub fn logs(&self) -> &Arc<LogManager> {
         &self.logs
+    }
+
+    /// Limits the disk reads of all partitions that load their message ids.
+    pub(crate) fn id_reads(&self) -> &Arc<Semaphore> {
+        &self.id_reads
     }
 
     /// Notes that a follower has sent a ping.

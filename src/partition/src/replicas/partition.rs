@@ -13,11 +13,12 @@ use super::leader_contact::LeaderContact;
 use super::role::{IsrProposal, Role};
 use super::traffic::Traffic;
 use super::waiter::{Slot, Slots, Waiter};
+use crate::message_ids::LoadState;
 use crate::replicas::leader_state::{LeaderState, Outcome, Stale};
 use crate::tier::ReplicaTier;
 use crate::trace::{FollowerSpans, TracedBatch, Traces, Tracing};
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -66,6 +67,7 @@ pub struct Partition {
     followers: Slots,
     traffic: Traffic,
     traces: Traces,
+    id_load: Mutex<LoadState>,
     tier: ReplicaTier,
 }
 
@@ -97,6 +99,7 @@ impl Partition {
             followers: Slots::default(),
             traffic: Traffic::default(),
             traces: Traces::new(tracing),
+            id_load: Mutex::default(),
             tier: ReplicaTier::default(),
         });
         let listener: Arc<dyn FlushListener> = Arc::clone(&partition) as Arc<dyn FlushListener>;
@@ -123,6 +126,11 @@ impl Partition {
     /// What this replica knows about its segments in the object store.
     pub(crate) fn tier(&self) -> &ReplicaTier {
         &self.tier
+    }
+
+    /// The progress of loading the recent message ids.
+    pub(crate) fn id_load(&self) -> MutexGuard<'_, LoadState> {
+        self.id_load.lock()
     }
 
     /// Counters of the partition's records and bytes.

@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_cli_args::records::{InputFormat, ProduceArgs};
 use thalweg_cli_common::error::CliError;
-use thalweg_client::{Header, ProducerRecord, TopicMetadata};
+use thalweg_client::{Header, ProducerRecord, TopicMetadata, message_id};
+use thalweg_core::message_id::{numbered, requested};
+use thalweg_core::partitioner::partition_for_key;
 use thalweg_json::{Exported, is_export};
 use tokio::sync::mpsc;
 
@@ -42,6 +44,8 @@ pub struct Input<'a> {
     /// With an encoder: the records that wait for it, and those that it has finished.
     unencoded: Vec<InputRecord>,
     encoded: std::vec::IntoIter<InputRecord>,
+    /// The number of records that were returned.
+    count: usize,
 }
 
 /// One record of the input.
@@ -50,6 +54,8 @@ pub struct InputRecord {
     exported: Option<Exported>,
     /// `None` if the record comes from the arguments alone.
     place: Option<LineLocation>,
+    /// The id that `--message-id` gives to the record.
+    message_id: Option<String>,
 }
 
 /// The place of a line in the input, for errors.
@@ -74,7 +80,10 @@ impl<'a> Input<'a> {
         encoder: Option<Encoder>,
     ) -> Result<Input<'a>, CliError> {
         let (chunks, only) = match args.null_value && args.key.is_some() {
-            true => (mpsc::channel(1).1, Some(InputRecord { line: Vec::new(), exported: None, place: None })),
+            true => (
+                mpsc::channel(1).1,
+                Some(InputRecord { line: Vec::new(), exported: None, place: None, message_id: None }),
+            ),
             false => (read_chunks(&args.files)?, None),
         };
         let mut files = file_names(&args.files);
@@ -95,11 +104,23 @@ impl<'a> Input<'a> {
             encoder,
             unencoded,
             encoded,
+            count: 0,
         })
     }
 
     /// Waits for the next record. `None` at the end of the input. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<InputRecord>, CliError> {
+        let Some(mut record) = self.next_without_id().await? else { return Ok(None) };
+        if let Some(id) = &self.args.message_id
+            && requested(record.headers(&[]).iter().copied()) == Ok(None)
+        {
+            record.message_id = Some(numbered(id, self.count));
+        }
+        self.count += 1;
+        Ok(Some(record))
+    }
+
+    async fn next_without_id(&mut self) -> Result<Option<InputRecord>, CliError> {
         if self.encoder.is_none() {
             return self.next_unencoded().await;
         }
@@ -132,7 +153,7 @@ impl<'a> Input<'a> {
         let with_parts = |(record, parts): (InputRecord, [Option<Bytes>; 2])| {
             let [key, value] = parts.map(|part| part.map(Vec::from));
             let exported = Some(Exported { key, value, ..record.exported.unwrap_or_default() });
-            InputRecord { line: Vec::new(), exported, place: record.place }
+            InputRecord { line: Vec::new(), exported, place: record.place, message_id: None }
         };
         self.encoded = Vec::from_iter(self.unencoded.drain(..).zip(parts).map(with_parts)).into_iter();
         Ok(())
@@ -199,7 +220,7 @@ impl<'a> Input<'a> {
         if line.len() > self.parser.max_line_bytes() {
             return Err(self.parser.too_long());
         }
-        Ok(Some(InputRecord { line, exported, place: Some(self.parser.place.clone()) }))
+        Ok(Some(InputRecord { line, exported, place: Some(self.parser.place.clone()), message_id: None }))
     }
 
     /// The record to send, with these [headers](InputRecord::headers).
@@ -224,6 +245,13 @@ impl<'a> Input<'a> {
             let (own, value) = split_key(&record.line, args.key_separator.as_deref());
             (to_send.key, to_send.value) = (own.or(key), Some(value));
         }
+        // Records without a key stay together, in the partition that an HTTP write with this id chooses too.
+        if let Some(id) =
+            args.message_id.as_ref().filter(|_| record.message_id.is_some() && to_send.key.is_none())
+        {
+            let common = partition_for_key(id.as_bytes(), self.topic.partitions.len() as u32);
+            to_send.partition = to_send.partition.or(args.expect_offset.is_none().then_some(common.get()));
+        }
         to_send
     }
 }
@@ -234,12 +262,14 @@ impl InputRecord {
         self.place.as_ref()
     }
 
-    /// The headers of the record: its own, and the `common` ones of `--header`.
+    /// The headers of the record: its own, the `common` ones of `--header`, and its message id.
     pub fn headers<'r>(&'r self, common: &'r [Header<'r>]) -> Cow<'r, [Header<'r>]> {
-        let Some(exported) = &self.exported else { return Cow::Borrowed(common) };
-        let own = exported.headers.iter();
+        if self.exported.is_none() && self.message_id.is_none() {
+            return Cow::Borrowed(common);
+        }
+        let own = self.exported.iter().flat_map(|exported| &exported.headers);
         let own = own.map(|(key, value)| Header { key, value: value.as_deref() });
-        own.chain(common.iter().copied()).collect()
+        own.chain(common.iter().copied()).chain(self.message_id.as_deref().map(message_id)).collect()
     }
 }
 
@@ -250,6 +280,8 @@ struct LineParser {
     max_request_size: usize,
     /// Whether a plain line begins with a key.
     has_keys: bool,
+    /// Whether `--keep-partitions` is set.
+    keeps_partitions: bool,
     /// The current line.
     place: LineLocation,
 }
@@ -260,14 +292,27 @@ impl LineParser {
         let lines = args.key_separator.is_some().then_some(InputFormat::Lines);
         let has_keys = args.key_separator.is_some() || args.null_value;
         let place = LineLocation { file: file.into(), line: 0 };
-        LineParser { format: args.input.or(lines), max_request_size: args.max_request_size, has_keys, place }
+        LineParser {
+            format: args.input.or(lines),
+            max_request_size: args.max_request_size,
+            has_keys,
+            keeps_partitions: args.keep_partitions,
+            place,
+        }
     }
 
     /// Returns the format of the next line.
     fn format_of(&mut self, line: &[u8]) -> InputFormat {
         self.place.line += 1;
-        let found = || if is_export(line) { InputFormat::Json } else { InputFormat::Lines };
-        *self.format.get_or_insert_with(found)
+        *self.format.get_or_insert_with(|| {
+            if is_export(line) {
+                return InputFormat::Json;
+            }
+            if self.keeps_partitions {
+                eprintln!("warning: --keep-partitions has no effect: {} has plain lines", self.place.file);
+            }
+            InputFormat::Lines
+        })
     }
 
     /// Removes a byte-order mark from the beginning of a file with exported records or with keys. Some editors

@@ -145,6 +145,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
         server: args.connection_limits.server(),
         scan_rate: args.scan_rate,
         max_unsynced_bytes: args.max_unsynced_bytes,
+        max_message_ids: args.dedup.max_message_ids,
         drop_damaged_records: args.repair.drop_damaged_records,
         intervals: BrokerIntervals {
             session: args.broker_session,

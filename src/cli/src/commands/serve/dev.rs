@@ -369,6 +369,7 @@ async fn start_brokers(
             cleaner: args.cleaner.config(),
             store: store.clone(),
             drop_damaged_records: args.repair.drop_damaged_records.clone(),
+            max_message_ids: args.dedup.max_message_ids,
             tls: tls.cloned(),
             access: access.clone(),
             server: args.connection_limits.server(),

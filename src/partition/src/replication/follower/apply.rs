@@ -141,6 +141,7 @@ pub fn of_append(error: &AppendError) -> Failure {
         AppendError::Fenced(_) | AppendError::StaleEpoch { .. } => Failure::Final,
         AppendError::Producer(_)
         | AppendError::EndsElsewhere { .. }
+        | AppendError::MessageIds(_)
         | AppendError::LargerThanSegment { .. }
         | AppendError::NotContinuous { .. }
         | AppendError::MissedDeletes

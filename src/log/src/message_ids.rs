@@ -1,0 +1,273 @@
+//! The recent message ids of a partition, in the memory of its leader (ADR 59).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use thalweg_core::batch::{BatchError, BatchHeader, BatchRef, Limits};
+use thalweg_core::transaction::{EndMarker, Outcome};
+use thalweg_core::{ErrorCode, Offset, ProducerId, Timestamp, message_id};
+
+/// The default for the most message ids that a broker remembers.
+pub const DEFAULT_MAX_MESSAGE_IDS: u64 = 4_000_000;
+
+/// Why a batch with message ids was not appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum IdError {
+    /// The caller must read the ids from the log first.
+    #[error("the partition's leader is reading its recent message ids; retry")]
+    NotLoaded,
+    /// The partition has used its share of the [`IdBudget`].
+    #[error(
+        "the partition has no memory for more message ids until old ones expire; retry, lower the topic's \
+         dedup.window.ms, or raise the broker's --max-message-ids"
+    )]
+    Full,
+    /// The outcome of another transaction decides whether a record is a repeat.
+    #[error("an open transaction has written the same message id at offset {0}; retry when it has ended")]
+    Undecided(Offset),
+    /// A conditional write could only be stored in part.
+    #[error("a conditional write stores all its records or none, but some of its message ids are repeats")]
+    PartlyRepeated,
+}
+
+impl IdError {
+    /// The error code for API clients.
+    pub fn code(self) -> ErrorCode {
+        match self {
+            IdError::NotLoaded => ErrorCode::LeaderNotAvailable,
+            IdError::Full | IdError::Undecided(_) => ErrorCode::Throttled,
+            IdError::PartlyRepeated => ErrorCode::InvalidRequest,
+        }
+    }
+}
+
+/// Counts and limits the message ids of all logs of a broker.
+#[derive(Debug, Default)]
+pub struct IdBudget {
+    limit: u64,
+    used: AtomicU64,
+    repeats: AtomicU64,
+    refusals: AtomicU64,
+}
+
+impl IdBudget {
+    pub(crate) fn new(limit: u64) -> Arc<IdBudget> {
+        Arc::new(IdBudget { limit, ..IdBudget::default() })
+    }
+
+    /// The number of ids from which on no partition accepts new ones.
+    pub fn limit(&self) -> u64 {
+        self.limit
+    }
+
+    /// The number of ids in memory.
+    pub fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// The number of records that were recognised as repeats.
+    pub fn repeats(&self) -> u64 {
+        self.repeats.load(Ordering::Relaxed)
+    }
+
+    /// How often [`IdError::Full`] has occurred.
+    pub fn refusals(&self) -> u64 {
+        self.refusals.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_repeats(&self, count: usize) {
+        self.repeats.fetch_add(count as u64, Ordering::Relaxed);
+    }
+
+    fn refuse(&self) -> IdError {
+        self.refusals.fetch_add(1, Ordering::Relaxed);
+        IdError::Full
+    }
+}
+
+/// The hash of an id. Collisions do not happen in practice: it has 128 bits, and its seeds are random.
+pub(crate) type IdHash = [u64; 2];
+
+/// The first record with an id.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Entry {
+    hash: IdHash,
+    pub offset: Offset,
+    /// The time of its append, by the steady clock.
+    stored: Timestamp,
+    /// Its producer if it belongs to a transaction, and otherwise [`ProducerId::NONE`].
+    transaction: ProducerId,
+}
+
+/// The message ids that one partition has stored within its window.
+#[derive(Debug)]
+pub struct MessageIds {
+    window_ms: i64,
+    /// Sorted by offset. Entries of aborted transactions stay until they expire.
+    entries: VecDeque<Entry>,
+    /// The number of the first entry. Entries are numbered in the order of their insertion.
+    first_number: usize,
+    /// The number of the valid entry of each id.
+    numbers: BTreeMap<IdHash, usize>,
+    /// The offset of the first entry of each open transaction.
+    open: BTreeMap<ProducerId, Offset>,
+    seeds: [RandomState; 2],
+    budget: Arc<IdBudget>,
+}
+
+impl MessageIds {
+    pub(crate) fn new(window_ms: i64, budget: Arc<IdBudget>) -> MessageIds {
+        MessageIds {
+            window_ms,
+            entries: VecDeque::new(),
+            first_number: 0,
+            numbers: BTreeMap::new(),
+            open: BTreeMap::new(),
+            seeds: [RandomState::new(), RandomState::new()],
+            budget,
+        }
+    }
+
+    /// Whether an id that was stored at this time is outside the window.
+    pub fn is_expired(&self, stored: Timestamp, now: Timestamp) -> bool {
+        now.millis_since(stored).max(0) >= self.window_ms
+    }
+
+    /// Applies the next stored batch of the log. `now` is by the steady clock.
+    pub fn replay(&mut self, batch: &BatchRef<'_>, now: Timestamp) -> Result<(), BatchError> {
+        if batch.header.attributes.is_control() {
+            if let Ok(marker) = EndMarker::decode(batch) {
+                self.end_transaction(marker.producer_id, marker.outcome);
+            }
+            return Ok(());
+        }
+        each_stored_id(batch, |id, offset, stored| {
+            if !self.is_expired(stored, now) {
+                // A time in the future comes from a wrong clock.
+                self.insert(self.hash(id), offset, &batch.header, stored.min(now));
+            }
+        })
+    }
+
+    /// Whether a stored batch has an expired id. The ids of all earlier batches are then expired too.
+    pub fn has_expired_id(&self, batch: &BatchRef<'_>, now: Timestamp) -> Result<bool, BatchError> {
+        let mut found = false;
+        each_stored_id(batch, |_, _, stored| found |= self.is_expired(stored, now))?;
+        Ok(found)
+    }
+
+    /// Checks that there is room for ids that are acknowledged already: those of an earlier leader. They may
+    /// use twice the limit.
+    pub fn check_reserve(&self) -> Result<(), IdError> {
+        if self.budget.used() > self.budget.limit.saturating_mul(2) {
+            return Err(self.budget.refuse());
+        }
+        Ok(())
+    }
+
+    /// Checks that `count` new ids fit. A partition may hold as many ids as the broker has left, so that busy
+    /// partitions always leave room for the others.
+    pub(crate) fn check_room(&self, count: usize) -> Result<(), IdError> {
+        let own = (self.entries.len() + count) as u64;
+        let left = self.budget.limit.saturating_sub(self.budget.used() + count as u64);
+        if count > 0 && own > left { Err(self.budget.refuse()) } else { Ok(()) }
+    }
+
+    pub(crate) fn window_ms(&self) -> i64 {
+        self.window_ms
+    }
+
+    pub(crate) fn hash(&self, id: &[u8]) -> IdHash {
+        self.seeds.each_ref().map(|seed| seed.hash_one(id))
+    }
+
+    /// The first record with this id within the window.
+    pub(crate) fn find(&self, hash: IdHash, now: Timestamp) -> Option<Entry> {
+        let entry = self.entries[self.numbers.get(&hash)? - self.first_number];
+        (!self.is_expired(entry.stored, now)).then_some(entry)
+    }
+
+    /// Whether the entry belongs to an open transaction, and `batch` does not belong to the same one.
+    pub(crate) fn is_undecided(&self, entry: Entry, batch: &BatchHeader) -> bool {
+        let is_open = self.open.get(&entry.transaction).is_some_and(|first| *first <= entry.offset);
+        is_open && entry.transaction != transaction_of(batch)
+    }
+
+    /// Adds the id of a record of `batch`.
+    pub(crate) fn insert(&mut self, hash: IdHash, offset: Offset, batch: &BatchHeader, stored: Timestamp) {
+        let transaction = transaction_of(batch);
+        if transaction.is_some() {
+            self.open.entry(transaction).or_insert(offset);
+        }
+        self.numbers.insert(hash, self.first_number + self.entries.len());
+        self.entries.push_back(Entry { hash, offset, stored, transaction });
+        self.budget.used.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The producer and the first offset with an id of each open transaction.
+    pub(crate) fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
+        self.open.iter().map(|(producer, first)| (*producer, *first))
+    }
+
+    /// Applies the outcome of a transaction. After an abort its ids are free again.
+    pub(crate) fn end_transaction(&mut self, producer: ProducerId, outcome: Outcome) {
+        let Some(first) = self.open.remove(&producer) else { return };
+        if outcome == Outcome::Commit {
+            return;
+        }
+        for index in self.entries.partition_point(|entry| entry.offset < first)..self.entries.len() {
+            if self.entries[index].transaction == producer {
+                self.invalidate(index);
+            }
+        }
+    }
+
+    /// Removes the expired ids. The window can only shrink: a longer one needs a new replay.
+    pub(crate) fn expire(&mut self, window_ms: i64, now: Timestamp) {
+        self.window_ms = self.window_ms.min(window_ms);
+        while self.entries.front().is_some_and(|oldest| self.is_expired(oldest.stored, now)) {
+            self.invalidate(0);
+            self.entries.pop_front();
+            self.first_number += 1;
+            self.budget.used.fetch_sub(1, Ordering::Relaxed);
+        }
+        if self.entries.len() < self.entries.capacity() / 4 {
+            self.entries.shrink_to(2 * self.entries.len());
+        }
+    }
+
+    /// Frees the id of an entry, unless a later entry has taken it.
+    fn invalidate(&mut self, index: usize) {
+        let hash = self.entries[index].hash;
+        if self.numbers.get(&hash) == Some(&(self.first_number + index)) {
+            self.numbers.remove(&hash);
+        }
+    }
+}
+
+impl Drop for MessageIds {
+    fn drop(&mut self) {
+        self.budget.used.fetch_sub(self.entries.len() as u64, Ordering::Relaxed);
+    }
+}
+
+fn transaction_of(batch: &BatchHeader) -> ProducerId {
+    if batch.attributes.is_transactional() { batch.producer_id } else { ProducerId::NONE }
+}
+
+/// Passes the id, offset and time of each record with a stored id to `each`.
+fn each_stored_id(
+    batch: &BatchRef<'_>,
+    mut each: impl FnMut(&[u8], Offset, Timestamp),
+) -> Result<(), BatchError> {
+    batch.walk_with_permit(&mut Vec::new(), Limits::default().max_inflated_bytes, |records| {
+        for record in records {
+            let record = record?;
+            if let Some((id, stored)) = message_id::stored(&record) {
+                each(id, record.offset, stored);
+            }
+        }
+        Ok(())
+    })
+}

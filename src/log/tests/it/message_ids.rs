@@ -1,0 +1,128 @@
+//! The rules of deduplication that depend on time and memory. `tests/cluster/message_ids.rs` has the others.
+
+use crate::compacted::{PLENTY, clean, compact, rows};
+use crate::harness::{EPOCH, NOW, flush, manager_config, read_from, small, stamp, tp};
+use std::sync::Arc;
+use thalweg_core::Offset;
+use thalweg_core::batch::{BatchBuilder, BatchIter, Header, Limits, ProducerStamp, ValidBatch};
+use thalweg_core::compression::Compression;
+use thalweg_core::message_id::{ID_HEADER, Repeat};
+use thalweg_log::producer_state::SequenceRules;
+use thalweg_log::storage::SimStorage;
+use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, ReadBound};
+
+const HOUR: i64 = 3_600_000;
+
+fn manager(max_message_ids: u64) -> LogManager {
+    let mut config = manager_config(&["/data".into()]);
+    config.max_message_ids = max_message_ids;
+    LogManager::open(Arc::new(SimStorage::new(1)), config, NOW, &|_| small()).unwrap()
+}
+
+fn leader(manager: &LogManager, topic: &str, config: LogConfig) -> Arc<Log> {
+    let log = manager.get_or_create(&tp(topic, 0), None, config, NOW).unwrap();
+    load(&log, 0);
+    log
+}
+
+/// Reads the ids from the log, as a new leader does.
+fn load(log: &Log, after_ms: i64) {
+    let now = NOW.saturating_add_millis(after_ms);
+    let mut ids = log.new_message_ids();
+    for batch in BatchIter::new(&read_from(log, log.first_recent_segment(&ids, now), ReadBound::LogEnd)) {
+        ids.replay(&batch.unwrap(), now).unwrap();
+    }
+    assert!(log.install_message_ids(ids, log.log_end_offset(), EPOCH).unwrap().is_none());
+}
+
+/// Appends one record for each letter, which is its id. Returns the offsets that the writer gets.
+fn write_as(log: &Log, producer: ProducerStamp, ids: &str, after_ms: i64) -> Result<Vec<i64>, IdError> {
+    let mut builder = BatchBuilder::new(Compression::Lz4, 1 << 10);
+    for id in ids.as_bytes().chunks(1) {
+        builder.append(NOW, Some(b"key"), Some(id), &[Header { key: ID_HEADER.as_bytes(), value: Some(id) }]);
+    }
+    let batch = ValidBatch::check(builder.finish(producer), &Limits::default()).unwrap();
+    let now = NOW.saturating_add_millis(after_ms);
+    match log.append_deduplicated(&batch, SequenceRules::FromZero, None, EPOCH, now.into(), now) {
+        Ok((appended, repeats)) => {
+            let own = |index: u32| appended.base_offset.advance(index.into());
+            let offset = |index| Repeat::find(&repeats, index).unwrap_or(own(index)).get();
+            Ok((0..ids.len() as u32).map(offset).collect())
+        }
+        Err(AppendError::MessageIds(error)) => Err(error),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+fn write(log: &Log, ids: &str, after_ms: i64) -> Result<Vec<i64>, IdError> {
+    write_as(log, ProducerStamp::NONE, ids, after_ms)
+}
+
+#[test]
+fn the_window_counts_from_the_first_write_also_for_a_new_leader() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", small());
+    assert_eq!(write(&log, "a", 0), Ok(vec![0]));
+    assert_eq!(write(&log, "b", 10), Ok(vec![1]));
+    load(&log, HOUR - 1);
+    assert_eq!(write(&log, "ab", HOUR - 1), Ok(vec![0, 1]));
+    assert_eq!(log.log_end_offset(), Offset(2));
+    assert_eq!(write(&log, "ab", HOUR), Ok(vec![2, 1]));
+    assert_eq!(manager.message_ids().used(), 2);
+}
+
+#[test]
+fn a_changed_window_applies_to_stored_ids() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", small());
+    write(&log, "a", 0).unwrap();
+    log.update_config(LogConfig { dedup_window_ms: 0, ..small() });
+    assert_eq!(write(&log, "bb", 0), Ok(vec![1, 2]));
+    assert_eq!(manager.message_ids().used(), 0);
+    log.update_config(small());
+    assert_eq!(write(&log, "a", 0), Err(IdError::NotLoaded));
+    load(&log, 0);
+    assert_eq!(write(&log, "a", 0), Ok(vec![0]));
+}
+
+#[test]
+fn repeats_use_their_sequences_and_a_retry_gets_the_same_offsets() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", small());
+    for _attempt in 0..2 {
+        assert_eq!(write_as(&log, stamp(7, 0, 0), "aba", 0), Ok(vec![0, 1, 0]));
+        assert_eq!(write_as(&log, stamp(7, 0, 3), "b", 0), Ok(vec![1]));
+        assert_eq!(write_as(&log, stamp(7, 0, 4), "ac", 0), Ok(vec![0, 5]));
+        load(&log, 0);
+    }
+    assert_eq!(manager.message_ids().repeats(), 3);
+}
+
+#[test]
+fn a_full_partition_refuses_only_its_own_new_ids() {
+    let manager = manager(8);
+    let busy = leader(&manager, "busy", small());
+    write(&busy, "abcd", 0).unwrap();
+    assert_eq!(write(&busy, "e", 0), Err(IdError::Full));
+    assert_eq!(write(&busy, "a", 0), Ok(vec![0]));
+    assert_eq!(write(&leader(&manager, "quiet", small()), "ab", 0), Ok(vec![0, 1]));
+    manager.housekeeping(NOW.saturating_add_millis(HOUR));
+    assert_eq!((manager.message_ids().used(), manager.message_ids().refusals()), (0, 1));
+    assert_eq!(write(&busy, "e", HOUR), Ok(vec![4]));
+}
+
+#[test]
+fn compaction_waits_for_the_end_of_the_window() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", compact());
+    for id in 'a'..='z' {
+        write(&log, &id.to_string(), 0).unwrap();
+    }
+    flush(&manager, &log);
+    log.set_high_watermark(log.log_end_offset());
+    clean(&manager, NOW, PLENTY);
+    assert!(manager.next_cleaning(NOW, PLENTY).is_none());
+    assert_eq!(rows(&log).len(), 26);
+    clean(&manager, NOW.saturating_add_millis(HOUR), PLENTY);
+    assert!(rows(&log).len() < 26);
+}

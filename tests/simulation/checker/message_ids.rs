@@ -1,0 +1,67 @@
+//! Checks deduplication. A run is shorter than the window, and each id is the value of its records.
+//!
+//! - At most one committed record has an id.
+//! - Each acknowledgement names the offset of that record.
+
+use super::anomaly::{Anomaly, Kind};
+use super::history::{Partition, Value};
+use std::collections::BTreeMap;
+
+/// The recorded writes with message ids.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MessageIds {
+    /// Each id that was sent, in the order of the first attempts.
+    pub sent: Vec<Value>,
+    /// The acknowledged writes outside of transactions or in committed ones. An unknown offset is -1.
+    pub acknowledged: Vec<(i64, Value)>,
+    /// The committed records after all faults, with their offsets.
+    pub stored: Option<Vec<(i64, Value)>>,
+}
+
+impl MessageIds {
+    /// Returns all anomalies.
+    pub fn check(&self) -> Vec<Anomaly> {
+        let mut found = Vec::new();
+        let Some(stored) = &self.stored else { return found };
+        let mut report = |kind, id: &Value, what: String| {
+            let detail = format!("message id {} {what}", id.0);
+            found.push(Anomaly { kind, partition: Partition(u32::MAX), detail });
+        };
+        let mut offsets = BTreeMap::new();
+        for (offset, id) in stored {
+            let first = *offsets.entry(id).or_insert(offset);
+            if first != offset {
+                report(Kind::StoredRepeat, id, format!("is at the offsets {first} and {offset}"));
+            }
+        }
+        for (offset, id) in &self.acknowledged {
+            match offsets.get(id) {
+                None => report(Kind::LostWrite, id, format!("was acknowledged at {offset}, and is missing")),
+                Some(first) if *offset >= 0 && *first != offset => {
+                    report(Kind::InconsistentOffsets, id, format!("is at {first}, and not at {offset}"));
+                }
+                Some(_) => {}
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_is_checked() {
+        let kinds = |acknowledged: &[i64], stored: &[i64]| {
+            let at = |offsets: &[i64]| Vec::from_iter(offsets.iter().map(|offset| (*offset, Value(1))));
+            let ids =
+                MessageIds { sent: Vec::new(), acknowledged: at(acknowledged), stored: Some(at(stored)) };
+            Vec::from_iter(ids.check().into_iter().map(|anomaly| anomaly.kind))
+        };
+        assert_eq!(kinds(&[3, 3, -1], &[3]), []);
+        assert_eq!(kinds(&[3], &[3, 4]), [Kind::StoredRepeat]);
+        assert_eq!(kinds(&[3], &[]), [Kind::LostWrite]);
+        assert_eq!(kinds(&[4], &[3]), [Kind::InconsistentOffsets]);
+    }
+}
