@@ -214,7 +214,7 @@ async fn redrive(
             resume: None,
         };
         match admin.redrive_dead_letters(&request).await {
-            Ok(step) => total.add_step(step),
+            Ok(step) => drop(total.add_step(step)),
             Err(error) if is_cluster_too_old(&error) && selected.topic.is_empty() => {
                 is_by_server = false;
                 total.records = client_redrive::run(client, &selected.queue).await?;
