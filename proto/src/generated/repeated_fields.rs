@@ -7,7 +7,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::CheckAccessRequest>() { const FIELDS: &[Field] = &[counted(6, "managed_principals", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CheckSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])]), counted(4, "imports", &[inside(2, &[counted(3, "references", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::CommitOffsetsRequest>() { const FIELDS: &[Field] = &[counted(5, "offsets", &[])]; return FIELDS; }
-    if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[]), counted(20, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureSubjectRequest>() { const FIELDS: &[Field] = &[counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreatePartitionsRequest>() { const FIELDS: &[Field] = &[counted(3, "assignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreateTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[counted(4, "configs", &[]), counted(5, "assignments", &[])])]; return FIELDS; }
@@ -40,6 +40,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::ReceiveRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RegisterSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::RemoveAccessRulesRequest>() { const FIELDS: &[Field] = &[counted(1, "rules", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::RescheduleDelayedRecordsRequest>() { const FIELDS: &[Field] = &[counted(2, "ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ResetOffsetsRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[]), inside(7, &[counted(1, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreSetAsideRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreStoredTopicRequest>() { const FIELDS: &[Field] = &[counted(5, "configs", &[])]; return FIELDS; }

@@ -2177,6 +2177,9 @@ pub struct ScanResponse {
     /// Whether there was nothing to read after `next_offset`.
     #[prost(bool, tag = "5")]
     pub is_at_end: bool,
+    /// The number of offsets that the scan has passed because the object store has lost their records.
+    #[prost(int64, tag = "10")]
+    pub lost_records: i64,
 }
 /// Records with consecutive offsets, and with one key if keys are wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2230,7 +2233,10 @@ pub struct QueueCall {
     #[prost(uint32, tag = "2")]
     pub earlier_attempts: u32,
     /// The step.
-    #[prost(oneof = "queue_call::Step", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    #[prost(
+        oneof = "queue_call::Step",
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 40, 41, 42, 30"
+    )]
     pub step: ::core::option::Option<queue_call::Step>,
 }
 /// Nested message and enum types in `QueueCall`.
@@ -2265,6 +2271,18 @@ pub mod queue_call {
         /// Lets partitions start again at these offsets.
         #[prost(message, tag = "18")]
         Reset(super::super::super::v1::NewOffsets),
+        /// thalweg.v1.QueueService.DiscardDeadRecords.
+        #[prost(message, tag = "40")]
+        DiscardDead(super::super::super::v1::DiscardDeadRecordsRequest),
+        /// Reserves dead records for a redrive.
+        #[prost(message, tag = "41")]
+        ClaimLetters(super::ClaimLetters),
+        /// Ends such reservations.
+        #[prost(message, tag = "42")]
+        FinishLetters(super::FinishLetters),
+        /// Asks which records the queue still needs of the topic with this id (16 bytes).
+        #[prost(bytes, tag = "30")]
+        NeededOffsets(::prost::bytes::Bytes),
     }
 }
 /// The owner of locks.
@@ -2396,9 +2414,24 @@ pub struct QueueReply {
     /// To retry_dead: the number of records.
     #[prost(int64, tag = "10")]
     pub retried: i64,
+    /// To retry_dead: see thalweg.v1.RetryDeadRecordsResponse.
+    #[prost(int64, tag = "40")]
+    pub only_in_letters: i64,
+    /// To discard_dead: the number of records.
+    #[prost(int64, tag = "41")]
+    pub discarded: i64,
+    /// To claim_letters and finish_letters.
+    #[prost(message, optional, tag = "42")]
+    pub letters: ::core::option::Option<LettersReply>,
     /// To lock: if no record is locked and the scan of a partition fails with STORAGE_ERROR, that error's message.
     #[prost(string, tag = "11")]
     pub storage_error: ::prost::alloc::string::String,
+    /// To lock: the queue's job timeout, in milliseconds. Absent: it has none.
+    #[prost(uint32, optional, tag = "12")]
+    pub job_timeout_ms: ::core::option::Option<u32>,
+    /// To needed_offsets: for each partition, the first offset that the queue needs. Empty if it does not read the topic.
+    #[prost(btree_map = "int32, int64", tag = "30")]
+    pub needed_offsets: ::prost::alloc::collections::BTreeMap<i32, i64>,
 }
 /// The locked records of one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2428,6 +2461,77 @@ pub struct LockedRange {
     /// The estimated size of all records, in bytes.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
+}
+/// Letters that a redrive has read. The queue says which of them to write, and reserves their records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClaimLetters {
+    /// The redrive. Others get no letters until its FinishLetters.
+    #[prost(fixed64, tag = "1")]
+    pub redrive_id: u64,
+    /// The partition of the dead-letter topic.
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<QueuedPartition>,
+    /// The letters.
+    #[prost(message, repeated, tag = "3")]
+    pub letters: ::prost::alloc::vec::Vec<DeadLetter>,
+}
+/// A letter, and the record that it names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetter {
+    /// Its offset in the dead-letter topic.
+    #[prost(int64, tag = "1")]
+    pub letter_offset: i64,
+    /// The record's partition. The topic's id is empty if the letter has none.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<QueuedPartition>,
+    /// The record's offset, if the letter has it.
+    #[prost(int64, optional, tag = "3")]
+    pub offset: ::core::option::Option<i64>,
+    /// Whether the letter will not be written, so that its record is not reserved.
+    #[prost(bool, tag = "4")]
+    pub is_incomplete: bool,
+}
+/// What a redrive has done with letters.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FinishLetters {
+    /// The redrive.
+    #[prost(fixed64, tag = "1")]
+    pub redrive_id: u64,
+    /// The results for partitions of the dead-letter topic.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<FinishedLetters>,
+}
+/// What a redrive has done in one partition of the dead-letter topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FinishedLetters {
+    /// The partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<QueuedPartition>,
+    /// The letters that are written to their topics.
+    #[prost(message, repeated, tag = "2")]
+    pub written: ::prost::alloc::vec::Vec<DeadLetter>,
+    /// The letters that their topics have refused.
+    #[prost(message, repeated, tag = "3")]
+    pub refused: ::prost::alloc::vec::Vec<DeadLetter>,
+    /// The first offset of a range that no redrive needs to read again.
+    #[prost(int64, tag = "4")]
+    pub handled_offset: i64,
+    /// The offset after that range.
+    #[prost(int64, tag = "5")]
+    pub handled_end_offset: i64,
+}
+/// The answer to ClaimLetters and FinishLetters.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LettersReply {
+    /// To a claim: another redrive is writing letters, so nothing is reserved.
+    #[prost(bool, tag = "1")]
+    pub is_busy: bool,
+    /// To a claim: the state of each letter.
+    #[prost(enumeration = "LetterState", repeated, tag = "2")]
+    pub states: ::prost::alloc::vec::Vec<i32>,
+    /// To a finish: for each of its partitions, the offset at which a new redrive begins.
+    #[prost(int64, repeated, tag = "3")]
+    pub start_offsets: ::prost::alloc::vec::Vec<i64>,
 }
 /// Why locked records have not reached their worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2462,6 +2566,51 @@ impl Undelivered {
             "UNDELIVERED_NO_ROOM" => Some(Self::NoRoom),
             "UNDELIVERED_UNREADABLE" => Some(Self::Unreadable),
             "UNDELIVERED_DELETED" => Some(Self::Deleted),
+            _ => None,
+        }
+    }
+}
+/// What a queue knows about a letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LetterState {
+    /// The queue does not remember the record.
+    Unspecified = 0,
+    /// The record is dead.
+    Dead = 1,
+    /// The record waits for a worker again, or a worker has it.
+    Retried = 2,
+    /// The record was accepted, discarded or written again.
+    Ended = 3,
+    /// A redrive is done with this letter.
+    Handled = 4,
+    /// The queue does not read the record's topic.
+    Foreign = 5,
+}
+impl LetterState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LETTER_STATE_UNSPECIFIED",
+            Self::Dead => "LETTER_STATE_DEAD",
+            Self::Retried => "LETTER_STATE_RETRIED",
+            Self::Ended => "LETTER_STATE_ENDED",
+            Self::Handled => "LETTER_STATE_HANDLED",
+            Self::Foreign => "LETTER_STATE_FOREIGN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LETTER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "LETTER_STATE_DEAD" => Some(Self::Dead),
+            "LETTER_STATE_RETRIED" => Some(Self::Retried),
+            "LETTER_STATE_ENDED" => Some(Self::Ended),
+            "LETTER_STATE_HANDLED" => Some(Self::Handled),
+            "LETTER_STATE_FOREIGN" => Some(Self::Foreign),
             _ => None,
         }
     }
@@ -4318,9 +4467,12 @@ pub struct StoreDelayedRequest {
     /// batch is refused if a later transaction has begun.
     #[prost(int32, optional, tag = "8")]
     pub open_after: ::core::option::Option<i32>,
+    /// Without `delay`: whether the producer can also write with `delay`, for which it counts other sequences.
+    #[prost(bool, tag = "9")]
+    pub has_second_sequence: bool,
 }
 /// The records are stored.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoreDelayedResponse {
     /// The result for the producer.
     #[prost(message, optional, tag = "1")]
@@ -4385,6 +4537,34 @@ pub struct CancelInShardResponse {
     /// The counts.
     #[prost(message, optional, tag = "1")]
     pub counts: ::core::option::Option<super::super::v1::CancelDelayedRecordsResponse>,
+}
+/// Reschedules records of a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RescheduleInShardRequest {
+    /// The shard.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The client's request.
+    #[prost(message, optional, tag = "2")]
+    pub wanted: ::core::option::Option<
+        super::super::v1::RescheduleDelayedRecordsRequest,
+    >,
+    /// The new time, which is the same for all shards.
+    #[prost(int64, tag = "3")]
+    pub due_ms: i64,
+}
+/// The result in one shard.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RescheduleInShardResponse {
+    /// The number of records that have the new time.
+    #[prost(uint64, tag = "1")]
+    pub rescheduled: u64,
+    /// The number of records whose delivery has begun.
+    #[prost(uint64, tag = "2")]
+    pub too_late: u64,
+    /// The size of the records that were written again, for the caller's quota.
+    #[prost(uint64, tag = "3")]
+    pub written_bytes: u64,
 }
 /// Records that are due.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4558,6 +4738,21 @@ pub mod delay_shard_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Gives records of a shard a new time: all or none. Answers when that is durable.
+        pub async fn reschedule_in_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RescheduleInShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleInShardResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/RescheduleInShard";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "RescheduleInShard");
+            let codec = crate::unary::Codec::decoding::<super::RescheduleInShardResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
         /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
         pub async fn append_due(
             &mut self,
@@ -4618,6 +4813,14 @@ pub mod delay_shard_service_server {
             request: tonic::Request<super::CancelInShardRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CancelInShardResponse>,
+            tonic::Status,
+        >;
+        /// Gives records of a shard a new time: all or none. Answers when that is durable.
+        async fn reschedule_in_shard(
+            &self,
+            request: tonic::Request<super::RescheduleInShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleInShardResponse>,
             tonic::Status,
         >;
         /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
@@ -4738,6 +4941,13 @@ pub mod delay_shard_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::cancel_in_shard(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.internal.v1.DelayShardService/RescheduleInShard" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::reschedule_in_shard(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }

@@ -2263,8 +2263,8 @@ pub struct ProduceRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     /// The partition. Absent, for plain records: records with a key go to the partition that murmur2 of the key
-    /// gives; for records without a key the broker chooses one partition for the whole request. Required with
-    /// record_batch.
+    /// gives; for records without a key the broker chooses one partition for the whole request, unless they have a
+    /// message id, which then counts as the key. Required with record_batch.
     #[prost(int32, optional, tag = "2")]
     pub partition: ::core::option::Option<i32>,
     /// When the broker answers. Default: ACKS_ALL.
@@ -2326,7 +2326,7 @@ pub mod produce_request {
         #[prost(message, tag = "3")]
         Records(super::RecordSet),
         /// Exactly one record batch in Kafka's format v2 (magic 2), with base offset 0. The broker stores the
-        /// batch unchanged.
+        /// batch unchanged, unless it has message ids.
         #[prost(bytes, tag = "4")]
         RecordBatch(::prost::bytes::Bytes),
     }
@@ -2385,12 +2385,12 @@ pub struct ProduceResponse {
     #[prost(message, repeated, tag = "2")]
     pub positions: ::prost::alloc::vec::Vec<RecordPosition>,
     /// With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
-    /// stored.
+    /// stored. Without a producer, records that a header has delayed (`delay.header.enable`) have their ids here too.
     #[prost(string, repeated, tag = "3")]
     pub delay_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The result for one partition.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResult {
     /// The partition.
     #[prost(int32, tag = "1")]
@@ -2422,6 +2422,21 @@ pub struct ProduceResult {
     /// batch as a decimal number.
     #[prost(string, tag = "9")]
     pub delay_id_prefix: ::prost::alloc::string::String,
+    /// The records that were not stored, because their header `thalweg-message-id` repeats an id within the
+    /// topic's dedup.window.ms. Sorted by index. Their own offsets stay empty. If the whole batch repeats an
+    /// earlier one, base_offset and last_offset are those of the earlier batch.
+    #[prost(message, repeated, tag = "10")]
+    pub repeats: ::prost::alloc::vec::Vec<Repeat>,
+}
+/// A record whose message id the partition has already.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Repeat {
+    /// The record's index among the request's records for this partition.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// The offset of the first record with this id.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
 }
 /// How safely an acknowledged batch is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2445,6 +2460,9 @@ pub struct RecordPosition {
     /// The offset; -1 if the record is delayed or was not written. The partition's result gives the reason.
     #[prost(int64, tag = "2")]
     pub offset: i64,
+    /// Whether the record repeats a message id, and was not stored. `offset` is then that of the first record.
+    #[prost(bool, tag = "3")]
+    pub repeat: bool,
 }
 /// One request on a stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2529,6 +2547,9 @@ pub struct ProduceStreamOpened {
     /// would be appended at once, and without the condition.
     #[prost(bool, tag = "5")]
     pub accepts_delays_and_conditions: bool,
+    /// Whether the server knows the record header `thalweg-message-id`. Otherwise it stores repeats.
+    #[prost(bool, tag = "6")]
+    pub accepts_message_ids: bool,
 }
 /// The answer to one request.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6294,7 +6315,7 @@ pub struct RestoreStoredTopicsRequest {
     /// Restore a topic although some of its objects cannot be read.
     #[prost(bool, tag = "10")]
     pub allow_missing: bool,
-    /// Restore a topic although records exceed its saved retention.ms or retention.bytes.
+    /// Restore a topic although all records exceed its saved retention.ms or retention.bytes.
     #[prost(bool, tag = "11")]
     pub allow_expiry: bool,
     /// Take the last saved offsets of groups, even if the store lacks records that the groups had written by then.
@@ -8141,6 +8162,8 @@ pub enum ProblemKind {
     UnknownOutcome = 7,
     /// The object store cannot be used, or another cluster has used this cluster's folder in it.
     ObjectStore = 8,
+    /// Retention waits for a queue that does not read the topic, or that is so far behind that records will be deleted.
+    HeldRetention = 9,
 }
 impl ProblemKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8158,6 +8181,7 @@ impl ProblemKind {
             Self::WaitingPartition => "PROBLEM_KIND_WAITING_PARTITION",
             Self::UnknownOutcome => "PROBLEM_KIND_UNKNOWN_OUTCOME",
             Self::ObjectStore => "PROBLEM_KIND_OBJECT_STORE",
+            Self::HeldRetention => "PROBLEM_KIND_HELD_RETENTION",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8172,6 +8196,7 @@ impl ProblemKind {
             "PROBLEM_KIND_WAITING_PARTITION" => Some(Self::WaitingPartition),
             "PROBLEM_KIND_UNKNOWN_OUTCOME" => Some(Self::UnknownOutcome),
             "PROBLEM_KIND_OBJECT_STORE" => Some(Self::ObjectStore),
+            "PROBLEM_KIND_HELD_RETENTION" => Some(Self::HeldRetention),
             _ => None,
         }
     }
@@ -10549,6 +10574,10 @@ pub struct Delivery {
     /// Whether the records are dead if this delivery fails.
     #[prost(bool, tag = "7")]
     pub is_last_delivery: bool,
+    /// The time until the queue's job timeout, in milliseconds. The worker should then cancel the work. One second
+    /// later, the lock expires despite renewals. Absent: the queue has no job timeout.
+    #[prost(uint32, optional, tag = "8")]
+    pub timeout_ms: ::core::option::Option<u32>,
 }
 /// The outcome for locked records of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10572,7 +10601,8 @@ pub struct Settlement {
     #[prost(enumeration = "Outcome", tag = "6")]
     pub outcome: i32,
     /// In milliseconds. With OUTCOME_RELEASE: the pause, at most 24 h; default: by the queue's settings. With
-    /// OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration.
+    /// OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration. With
+    /// OUTCOME_SNOOZE: the pause, at most 24 h; required.
     #[prost(uint32, optional, tag = "7")]
     pub duration_ms: ::core::option::Option<u32>,
     /// With OUTCOME_RELEASE and OUTCOME_REJECT: why the work has failed. A dead letter has the first 256 bytes.
@@ -10653,6 +10683,10 @@ pub struct ConfigureQueueRequest {
     /// Only check the changes.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
+    /// Topics that the queue reads from now on, besides those that it reads already. It then has a backlog before its
+    /// first worker connects. They must exist. Needs the rights of a worker, and feature level 19.
+    #[prost(string, repeated, tag = "20")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The result of a change of settings.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10660,6 +10694,9 @@ pub struct ConfigureQueueResponse {
     /// All settings after the change.
     #[prost(message, repeated, tag = "1")]
     pub settings: ::prost::alloc::vec::Vec<QueueSetting>,
+    /// The topics of the request. A broker that is too old to add them leaves this empty.
+    #[prost(string, repeated, tag = "20")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// One setting of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10705,6 +10742,13 @@ pub struct DescribeQueueResponse {
     /// The id of the coordinator that serves the queue.
     #[prost(int32, tag = "5")]
     pub coordinator_id: i32,
+    /// Whether the queue delivers nothing because of the setting share.paused.
+    #[prost(bool, tag = "6")]
+    pub is_paused: bool,
+    /// The records that are waiting or locked: the number by which to scale the workers. Absent if it is not known: a
+    /// leader does not answer, the queue reads no topic yet, or the caller may not describe all its topics.
+    #[prost(int64, optional, tag = "20")]
+    pub backlog: ::core::option::Option<i64>,
 }
 /// A worker of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10772,6 +10816,16 @@ pub struct QueuePartition {
     /// The high watermark. Absent: the leader does not answer, so `waiting` may be too low.
     #[prost(int64, optional, tag = "13")]
     pub log_end_offset: ::core::option::Option<i64>,
+    /// How many records were accepted. This total and the next two are absent below feature level 19.
+    #[prost(int64, optional, tag = "14")]
+    pub accepted_total: ::core::option::Option<i64>,
+    /// How many deliveries have failed, apart from those after which the record was dead.
+    #[prost(int64, optional, tag = "15")]
+    pub retried_total: ::core::option::Option<i64>,
+    /// How many records were deleted from the log before they were accepted or dead. Behind `scanned_offset`, each
+    /// offset that retention or a trim deletes counts, and none that compaction deletes.
+    #[prost(int64, optional, tag = "16")]
+    pub expired_total: ::core::option::Option<i64>,
 }
 /// Selects dead records.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10798,6 +10852,9 @@ pub struct ListDeadRecordsResponse {
     /// Whether there is another page.
     #[prost(bool, tag = "2")]
     pub has_more: bool,
+    /// On the first page: see RetryDeadRecordsResponse.only_in_letters.
+    #[prost(int64, tag = "3")]
+    pub only_in_letters: i64,
 }
 /// Dead records with consecutive offsets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10846,6 +10903,139 @@ pub struct RetryDeadRecordsResponse {
     /// How many records wait for a worker again.
     #[prost(int64, tag = "1")]
     pub records: i64,
+    /// How many dead records only RedriveDeadLetters can send back, unless their letters have expired: those that are no
+    /// longer listed, and those of an interrupted redrive.
+    #[prost(int64, tag = "2")]
+    pub only_in_letters: i64,
+}
+/// One step of a redrive.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLettersRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Only the letters for records of this topic; empty: all topics.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only those of this partition. Needs `topic`.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    /// Only that of the record at this offset. Needs `partition`.
+    #[prost(int64, optional, tag = "4")]
+    pub offset: ::core::option::Option<i64>,
+    /// Also write letters whose records the queue does not remember, for example because the queue or the topic was
+    /// created again. Their jobs may be done already.
+    #[prost(bool, tag = "5")]
+    pub include_unknown: bool,
+    /// The `resume` of the previous answer. Absent: a new redrive.
+    #[prost(message, optional, tag = "6")]
+    pub resume: ::core::option::Option<RedrivePosition>,
+}
+/// The result of one step of a redrive.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RedriveDeadLettersResponse {
+    /// How many letters were written to their topics.
+    #[prost(int64, tag = "1")]
+    pub records: i64,
+    /// How many of them the queue could not check: those that a user has written or changed, or that it does not remember.
+    #[prost(int64, tag = "2")]
+    pub unverified: i64,
+    /// How many letters were left out because their records are no longer dead.
+    #[prost(int64, tag = "3")]
+    pub skipped: i64,
+    /// The letters that could not be written. Their records stay dead, and the next redrive tries them again.
+    #[prost(message, repeated, tag = "4")]
+    pub refused: ::prost::alloc::vec::Vec<RefusedLetter>,
+    /// Where the next call continues. Absent: the redrive is complete.
+    #[prost(message, optional, tag = "5")]
+    pub resume: ::core::option::Option<RedrivePosition>,
+    /// In the first answer: how many dead records are left out because they have no letter yet.
+    #[prost(int64, tag = "6")]
+    pub uncopied: i64,
+}
+/// How far a redrive has come. Pass it on unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedrivePosition {
+    /// A random number for the redrive.
+    #[prost(fixed64, tag = "1")]
+    pub redrive_id: u64,
+    /// The id of the dead-letter topic.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// For each of its partitions: the offset of the next letter.
+    #[prost(int64, repeated, tag = "3")]
+    pub next_offsets: ::prost::alloc::vec::Vec<i64>,
+    /// For each of its partitions: the end when the redrive began.
+    #[prost(int64, repeated, tag = "4")]
+    pub end_offsets: ::prost::alloc::vec::Vec<i64>,
+}
+/// A letter that a redrive could not write to its topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedLetter {
+    /// Its partition in the dead-letter topic.
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    /// Its offset in the dead-letter topic.
+    #[prost(int64, tag = "2")]
+    pub offset: i64,
+    /// The reason.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<Error>,
+    /// Whether the letter itself is of no use: it lacks parts of its record, or names no topic of the queue.
+    #[prost(bool, tag = "4")]
+    pub is_unusable: bool,
+}
+/// Names a dead record.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetDeadRecordRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The record's topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Its partition.
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    /// Its offset.
+    #[prost(int64, tag = "4")]
+    pub offset: i64,
+}
+/// A dead record.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetDeadRecordResponse {
+    /// Where it is, and why it is dead.
+    #[prost(message, optional, tag = "1")]
+    pub dead: ::core::option::Option<DeadRecords>,
+    /// Its content. Absent: its topic no longer has it.
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<Record>,
+}
+/// Selects the dead records to give up. It needs either `offset` or `all`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscardDeadRecordsRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Only this topic; empty: all topics that the caller may read.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only this partition. Needs `topic`.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    /// Only the record at this offset. Needs `partition`.
+    #[prost(int64, optional, tag = "4")]
+    pub offset: ::core::option::Option<i64>,
+    /// All dead records of the queue, the topic or the partition.
+    #[prost(bool, tag = "5")]
+    pub all: bool,
+}
+/// The result of giving up dead records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiscardDeadRecordsResponse {
+    /// How many records were dead, and are discarded.
+    #[prost(int64, tag = "1")]
+    pub records: i64,
 }
 /// What a worker does with a locked record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -10853,8 +11043,8 @@ pub struct RetryDeadRecordsResponse {
 pub enum Outcome {
     /// Not set: the same as OUTCOME_ACCEPT.
     Unspecified = 0,
-    /// The record is done, and is not delivered again. This also works after the lock has expired, until the record is
-    /// delivered again or is dead.
+    /// The record is done, and is not delivered again. This also works after the lock has expired, and if the record
+    /// has died since, but not while the record is locked again.
     Accept = 1,
     /// The work has failed. The record is delivered again after a pause. After its last delivery, it is dead.
     Release = 2,
@@ -10865,6 +11055,9 @@ pub enum Outcome {
     /// The work has not begun, for example because the worker stops. The record is delivered again at once, and this
     /// delivery does not count.
     Return = 5,
+    /// The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count. Needs
+    /// feature level 19.
+    Snooze = 6,
 }
 impl Outcome {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -10879,6 +11072,7 @@ impl Outcome {
             Self::Reject => "OUTCOME_REJECT",
             Self::Renew => "OUTCOME_RENEW",
             Self::Return => "OUTCOME_RETURN",
+            Self::Snooze => "OUTCOME_SNOOZE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -10890,6 +11084,7 @@ impl Outcome {
             "OUTCOME_REJECT" => Some(Self::Reject),
             "OUTCOME_RENEW" => Some(Self::Renew),
             "OUTCOME_RETURN" => Some(Self::Return),
+            "OUTCOME_SNOOZE" => Some(Self::Snooze),
             _ => None,
         }
     }
@@ -11039,7 +11234,7 @@ pub mod queue_service_client {
             Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
-        /// Errors of single settlements: LOCK_LOST.
+        /// Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
         pub async fn settle(
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
@@ -11117,6 +11312,56 @@ pub mod queue_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+        /// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
+        /// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
+        /// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
+        pub async fn redrive_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RedriveDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLettersResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/RedriveDeadLetters";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "RedriveDeadLetters");
+            let codec = crate::unary::Codec::decoding::<super::RedriveDeadLettersResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Returns one of the dead records that ListDeadRecords lists, with its key, value and headers.
+        /// Errors: UNKNOWN_GROUP, OFFSET_OUT_OF_RANGE (no dead record is listed at this offset).
+        pub async fn get_dead_record(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetDeadRecordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetDeadRecordResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/GetDeadRecord";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "GetDeadRecord");
+            let codec = crate::unary::Codec::decoding::<super::GetDeadRecordResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Gives up dead records, so that no retry or redrive delivers them. The records and their letters stay in their topics.
+        /// Errors: UNKNOWN_GROUP.
+        pub async fn discard_dead_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DiscardDeadRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiscardDeadRecordsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.QueueService/DiscardDeadRecords";
+            let method = GrpcMethod::new("thalweg.v1.QueueService", "DiscardDeadRecords");
+            let codec = crate::unary::Codec::decoding::<super::DiscardDeadRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
     }
 }
 /// Generated server implementations.
@@ -11155,7 +11400,7 @@ pub mod queue_service_server {
             request: tonic::Request<super::ReceiveRequest>,
         ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
         /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
-        /// Errors of single settlements: LOCK_LOST.
+        /// Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
         async fn settle(
             &self,
             request: tonic::Request<super::SettleRequest>,
@@ -11196,6 +11441,35 @@ pub mod queue_service_server {
             request: tonic::Request<super::RetryDeadRecordsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RetryDeadRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+        /// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
+        /// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
+        /// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
+        async fn redrive_dead_letters(
+            &self,
+            request: tonic::Request<super::RedriveDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLettersResponse>,
+            tonic::Status,
+        >;
+        /// Returns one of the dead records that ListDeadRecords lists, with its key, value and headers.
+        /// Errors: UNKNOWN_GROUP, OFFSET_OUT_OF_RANGE (no dead record is listed at this offset).
+        async fn get_dead_record(
+            &self,
+            request: tonic::Request<super::GetDeadRecordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetDeadRecordResponse>,
+            tonic::Status,
+        >;
+        /// Gives up dead records, so that no retry or redrive delivers them. The records and their letters stay in their topics.
+        /// Errors: UNKNOWN_GROUP.
+        async fn discard_dead_records(
+            &self,
+            request: tonic::Request<super::DiscardDeadRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiscardDeadRecordsResponse>,
             tonic::Status,
         >;
     }
@@ -11376,6 +11650,27 @@ pub mod queue_service_server {
                     );
                     crate::unary::serve(handler, settings, req)
                 }
+                "/thalweg.v1.QueueService/RedriveDeadLetters" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::redrive_dead_letters(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.QueueService/GetDeadRecord" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::get_dead_record(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.QueueService/DiscardDeadRecords" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::discard_dead_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -11534,6 +11829,48 @@ pub struct CancelDelayedRecordsResponse {
     #[prost(uint64, tag = "2")]
     pub too_late: u64,
 }
+/// The records to move, and their new time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RescheduleDelayedRecordsRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// All records with one of these ids. At most 1,000. More than 10,000 records or 4 MiB can be refused.
+    #[prost(string, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only those of this partition. The call then needs less work.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    /// The new time, at most 366 days from now. Required.
+    #[prost(oneof = "reschedule_delayed_records_request::Due", tags = "4, 5")]
+    pub due: ::core::option::Option<reschedule_delayed_records_request::Due>,
+}
+/// Nested message and enum types in `RescheduleDelayedRecordsRequest`.
+pub mod reschedule_delayed_records_request {
+    /// The new time, at most 366 days from now. Required.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Due {
+        /// So many milliseconds from now, by the cluster's clock.
+        #[prost(uint64, tag = "4")]
+        AfterMs(u64),
+        /// This time, in milliseconds since the Unix epoch. Records with a time in the past are due at once.
+        #[prost(int64, tag = "5")]
+        AtMs(i64),
+    }
+}
+/// The result of a rescheduling. Both counts are 0 if no such record waits, for example because it is delivered.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RescheduleDelayedRecordsResponse {
+    /// The number of records that have the new time.
+    #[prost(uint64, tag = "1")]
+    pub rescheduled: u64,
+    /// The number of records whose delivery has begun. They keep their time.
+    #[prost(uint64, tag = "2")]
+    pub too_late: u64,
+    /// The new time, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub due_ms: i64,
+}
 /// Generated client implementations.
 pub mod delay_service_client {
     #![allow(
@@ -11546,8 +11883,9 @@ pub mod delay_service_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-    /// once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-    /// order of their times, and those with equal times in the order of their writes.
+    /// once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+    /// `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+    /// those with equal times in the order of their writes.
     ///
     /// Any broker accepts every call.
     /// Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -11679,6 +12017,23 @@ pub mod delay_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
+        /// error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
+        /// Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+        pub async fn reschedule_delayed_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RescheduleDelayedRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleDelayedRecordsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.DelayService/RescheduleDelayedRecords";
+            let method = GrpcMethod::new("thalweg.v1.DelayService", "RescheduleDelayedRecords");
+            let codec = crate::unary::Codec::decoding::<super::RescheduleDelayedRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
     }
 }
 /// Generated server implementations.
@@ -11721,10 +12076,21 @@ pub mod delay_service_server {
             tonic::Response<super::CancelDelayedRecordsResponse>,
             tonic::Status,
         >;
+        /// Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
+        /// error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
+        /// Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+        async fn reschedule_delayed_records(
+            &self,
+            request: tonic::Request<super::RescheduleDelayedRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RescheduleDelayedRecordsResponse>,
+            tonic::Status,
+        >;
     }
     /// Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
-    /// once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
-    /// order of their times, and those with equal times in the order of their writes.
+    /// once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
+    /// `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
+    /// those with equal times in the order of their writes.
     ///
     /// Any broker accepts every call.
     /// Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
@@ -11828,6 +12194,13 @@ pub mod delay_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::cancel_delayed_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.DelayService/RescheduleDelayedRecords" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::reschedule_delayed_records(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
