@@ -22,6 +22,9 @@ impl Redrive {
         access.check(Operation::Read, Resource::topic(name))?;
         let sources = Vec::from_iter(queue.partitions.iter().filter(|source| self.is_selected(source)));
         access.check_topics(Operation::Write, sources.iter().map(|source| &source.topic))?;
+        if sources.is_empty() && self.request.topic.is_empty() {
+            self.check_hidden_topics(&queue)?;
+        }
 
         let topic = self.queues.context.metadata.image().topic(name).cloned();
         let topic = topic.ok_or_else(|| unknown_topic(name))?;
@@ -45,6 +48,20 @@ impl Redrive {
         (self.request.topic.is_empty() || self.request.topic == source.topic)
             && self.request.partition.is_none_or(|index| index == source.partition)
             && self.caller.access.may(Operation::Describe, Resource::topic(&source.topic))
+    }
+
+    /// Refuses a caller who sees none of the queue's topics, and may write none of them.
+    fn check_hidden_topics(&self, queue: &v1::DescribeQueueResponse) -> Result<(), ApiError> {
+        let access = &self.caller.access;
+        let may_write =
+            |source: &&v1::QueuePartition| access.may(Operation::Write, Resource::topic(&source.topic));
+        let Some(source) = queue.partitions.iter().find(may_write).or(queue.partitions.first()) else {
+            return Ok(());
+        };
+        access.check(Operation::Write, Resource::topic(&source.topic)).map_err(|error| {
+            let message = format!("you may not write any topic that the queue {} reads", queue.group_id);
+            ApiError::new(error.code, message)
+        })
     }
 
     async fn describe(&self, queue: &str) -> Result<v1::DescribeQueueResponse, ApiError> {
