@@ -1,13 +1,17 @@
 //! Checks the deliveries of queues.
 //!
 //! - Each record that exists at the end was accepted, or is in the dead-letter topic.
-//! - No record is delivered after its acceptance was answered, or twice with the same count.
+//! - No record is delivered after its acceptance was answered, or twice with the same count without a snooze.
 //! - No record is locked for two workers at a time.
 //! - With order by key, the same holds for the records of a key, and none comes after a later one.
+//! - A paused queue delivers nothing.
+//! - The totals count each record as accepted or dead, and none as accepted twice.
 
 use super::anomaly::{Anomaly, Kind};
 use super::history::{At, Partition, Value};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use thalweg_client::proto::QueuePartition;
 
 /// The anomalies name their partition in the text.
 const NO_PARTITION: Partition = Partition(u32::MAX);
@@ -44,6 +48,8 @@ pub struct Delivered {
     pub held_until: At,
     /// Whether the worker may have accepted the record.
     pub is_accepted: bool,
+    /// Whether the worker may have snoozed the record.
+    pub is_snoozed: bool,
     /// When the acceptance was answered.
     pub acknowledged: Option<At>,
 }
@@ -61,12 +67,16 @@ pub struct Queues {
     pub complete_topics: BTreeSet<String>,
     /// The topics that may lose records and get them back, so that a record can begin again.
     pub lossy_topics: BTreeSet<String>,
+    /// For each queue, a time in which it was certainly paused.
+    pub pauses: BTreeMap<&'static str, Range<At>>,
+    /// The description of each queue, after it has caught up.
+    pub descriptions: BTreeMap<&'static str, Vec<QueuePartition>>,
 }
 
 impl Queues {
     /// Returns all anomalies.
     pub fn check(&self) -> Vec<Anomaly> {
-        let mut found = Vec::new();
+        let mut found = self.check_totals();
         let mut report = |kind, record: &Queued, what: String| {
             let Queued { queue, topic, partition, offset, .. } = record;
             found.push(Anomaly {
@@ -77,6 +87,10 @@ impl Queues {
         };
         let (mut by_record, mut by_key) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for one in &self.deliveries {
+            let pause = self.pauses.get(one.record.queue);
+            if pause.is_some_and(|pause| pause.start < one.asked && one.at < pause.end) {
+                report(Kind::DeliveredWhilePaused, &one.record, format!("it arrived at {:?}", one.at));
+            }
             by_record.entry(&one.record).or_default().push(one);
             let Queued { queue, topic, partition, .. } = &one.record;
             one.key
@@ -108,7 +122,7 @@ impl Queues {
                     report(Kind::DeliveredAfterAcceptance, record, times);
                 } else if overlap(first, second) {
                     report(Kind::LockedTwice, record, times);
-                } else if first.count == second.count
+                } else if (first.count == second.count && !first.is_snoozed && !second.is_snoozed)
                     || (first.at < second.asked && first.count > second.count)
                 {
                     report(Kind::LostCount, record, times);
@@ -128,6 +142,25 @@ impl Queues {
                     second.at, first.record.offset, first.at
                 );
                 report(Kind::OutOfKeyOrder, &second.record, what);
+            }
+        }
+        found
+    }
+
+    fn check_totals(&self) -> Vec<Anomaly> {
+        let mut found = Vec::new();
+        for (queue, partitions) in &self.descriptions {
+            for one in partitions.iter().filter(|one| self.complete_topics.contains(&one.topic)) {
+                let is_here = |record: &&Queued| {
+                    record.queue == *queue && record.topic == one.topic && record.partition == one.partition
+                };
+                let records = self.remaining.iter().filter(is_here).count() as i64;
+                // A dead record can still be accepted.
+                let possible = records - one.dead_total..=records - one.dead;
+                if !possible.contains(&one.accepted_total()) || one.expired_total() != 0 {
+                    let detail = format!("{queue}: {records} records, but {one:?}");
+                    found.push(Anomaly { kind: Kind::WrongTotal, partition: NO_PARTITION, detail });
+                }
             }
         }
         found
@@ -164,6 +197,7 @@ mod tests {
             at,
             held_until,
             is_accepted: false,
+            is_snoozed: false,
             acknowledged: None,
         }
     }
@@ -177,6 +211,14 @@ mod tests {
         let queues =
             Queues { deliveries, remaining, complete_topics: ["t".to_owned()].into(), ..Queues::default() };
         queues.check().into_iter().map(|anomaly| anomaly.kind).collect()
+    }
+
+    #[test]
+    fn a_delivery_within_a_pause_is_found() {
+        let pauses = [("q", Duration::from_secs(1)..Duration::from_secs(5))].into();
+        let deliveries = vec![Delivered { is_snoozed: true, ..delivery(0, 1, 0) }, delivery(0, 1, 3)];
+        let found = Queues { deliveries, pauses, ..Queues::default() }.check();
+        assert_eq!(Vec::from_iter(found.into_iter().map(|one| one.kind)), [Kind::DeliveredWhilePaused]);
     }
 
     #[test]

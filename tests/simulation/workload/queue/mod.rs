@@ -1,6 +1,7 @@
 //! Queues. One reads the topics of the other clients, also those with transactions and those that lose records. One
 //! keeps the order of keys, in a plain topic and in one that is compacted and trimmed.
 
+pub mod held;
 mod workers;
 
 use super::api::{Api, deadline};
@@ -66,14 +67,15 @@ fn plans(run_state: &RunState, extras: Extras) -> [QueuePlan; 2] {
 /// Creates the queues and their own topics.
 pub async fn create(run_state: &RunState, bootstrap: &[String], extras: Extras) {
     let client = connect(bootstrap).await;
-    for topic in [KEYED, COMPACTED, DEAD] {
+    for topic in [KEYED, COMPACTED, DEAD, held::TOPIC] {
         while !admin::create(run_state, &client, topic, bootstrap.len().min(3) as i32).await {
             sleep(RETRY).await;
         }
     }
-    for plan in plans(run_state, extras) {
+    for plan in plans(run_state, extras).into_iter().chain([held::plan()]) {
         let set = [
             (settings::LOCK_DURATION, "6s"),
+            (settings::JOB_TIMEOUT, "15s"),
             (settings::MAX_DELIVERIES, "4"),
             (settings::FIRST_PAUSE, "700ms"),
             (settings::DEAD_LETTER_TOPIC, DEAD.name),
@@ -95,10 +97,33 @@ pub fn start(
     index: usize,
 ) {
     for plan in plans(run_state, extras) {
+        if index == 1 {
+            spawn_local(pause_once(Rc::clone(run_state), bootstrap.to_vec(), plan.name));
+        }
         spawn_local(workers::work(Rc::clone(run_state), bootstrap.to_vec(), kafka.map(<[_]>::to_vec), plan));
     }
     if index == 1 {
+        held::start(run_state, bootstrap);
         spawn_local(Rc::clone(run_state).producing(produce(Rc::clone(run_state), bootstrap.to_vec())));
+    }
+}
+
+/// Pauses a queue for a while. It does so only once, because a delayed request to resume could end a second pause.
+async fn pause_once(run_state: Rc<RunState>, bootstrap: Vec<String>, queue: &'static str) {
+    let mut dice = run_state.dice();
+    run_state.reached(Phase::Faults).await;
+    sleep(dice.time(Duration::ZERO, Duration::from_secs(60))).await;
+    let admin = connect(&bootstrap).await.admin();
+    if admin.pause_queue(queue).await.is_ok() {
+        let since = run_state.now();
+        sleep(dice.time(Duration::from_secs(1), Duration::from_secs(8))).await;
+        // After the faults, `settle` resumes the queue too.
+        if run_state.phase() == Phase::Faults {
+            run_state.queues.borrow_mut().pauses.insert(queue, since..run_state.now());
+        }
+    }
+    while admin.resume_queue(queue).await.is_err() {
+        sleep(RETRY).await;
     }
 }
 
@@ -142,14 +167,19 @@ async fn produce(run_state: Rc<RunState>, bootstrap: Vec<String>) {
 /// After all faults have ended: waits until the queues have nothing to do, and reads what their topics have.
 pub async fn settle(run_state: &RunState, bootstrap: &[String], extras: Extras) {
     let (client, api) = (connect(bootstrap).await, Api::new(bootstrap, 0));
-    for plan in plans(run_state, extras) {
+    for plan in plans(run_state, extras).into_iter().chain([held::plan()]) {
         let mut remaining = Vec::new();
         for topic in &plan.topics {
             let records = read_topic(&api, topic).await.into_iter();
             remaining.extend(records.map(|(partition, record)| queued(plan.name, topic, partition, &record)));
         }
         loop {
-            let described = client.admin().describe_queue(plan.name).await.map(|queue| queue.partitions);
+            let described = client.admin().describe_queue(plan.name).await;
+            // A delayed request to pause can arrive after the one to resume.
+            if described.as_ref().is_ok_and(|queue| queue.is_paused) {
+                let _ = client.admin().resume_queue(plan.name).await;
+            }
+            let described = described.map(|queue| queue.partitions);
             let is_done = |one: &proto::QueuePartition| {
                 one.log_end_offset.is_some() && one.start_offset == one.log_end_offset && one.uncopied == 0
             };
@@ -160,6 +190,7 @@ pub async fn settle(run_state: &RunState, bootstrap: &[String], extras: Extras) 
                 .as_ref()
                 .is_ok_and(|partitions| has_all(partitions) && partitions.iter().all(is_done))
             {
+                run_state.queues.borrow_mut().descriptions.insert(plan.name, described.unwrap_or_default());
                 break;
             }
             let behind = described
@@ -174,7 +205,8 @@ pub async fn settle(run_state: &RunState, bootstrap: &[String], extras: Extras) 
         let complete = plan
             .topics
             .into_iter()
-            .filter(|topic| topic != COMPACTED.name && !queues.lossy_topics.contains(topic));
+            .filter(|topic| topic != COMPACTED.name && topic != held::TOPIC.name)
+            .filter(|topic| !queues.lossy_topics.contains(topic));
         queues.complete_topics.extend(Vec::from_iter(complete));
     }
 }

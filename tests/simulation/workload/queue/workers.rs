@@ -1,5 +1,5 @@
-//! Workers with unary calls, with the SDK and with Kafka's protocol. During the faults they also release, reject and
-//! renew records, and die.
+//! Workers with unary calls, with the SDK and with Kafka's protocol. During the faults they also release, reject,
+//! snooze and renew records, settle them late, and die.
 
 use super::{QueuePlan, RETRY, queued};
 use crate::checker::Delivered;
@@ -24,6 +24,10 @@ const LIFE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(
 const WAIT_MS: u32 = 1_000;
 /// The queue's duration of locks.
 const LOCK: Duration = Duration::from_secs(6);
+/// The queue's job timeout.
+const JOB_TIMEOUT: Duration = Duration::from_secs(15);
+/// The duration of a snooze, in milliseconds.
+const SNOOZE_MS: u32 = 900;
 
 struct Worker {
     run_state: Rc<RunState>,
@@ -72,6 +76,11 @@ impl Worker {
         }
     }
 
+    /// Like [`choose`](Self::choose), for a worker that can snooze.
+    fn choose_or_snooze(&mut self) -> Option<Outcome> {
+        if self.has_faults() && self.dice.chance(4) { Some(Outcome::Snooze) } else { self.choose() }
+    }
+
     /// Records a delivery whose lock was made after `asked` and lasts for `lock`. Returns its index.
     fn note(
         &self,
@@ -87,8 +96,9 @@ impl Worker {
             count,
             asked,
             at: self.run_state.now(),
-            held_until: asked + lock,
+            held_until: asked + lock.min(JOB_TIMEOUT),
             is_accepted: false,
+            is_snoozed: false,
             acknowledged: None,
         });
         deliveries.len() - 1
@@ -101,13 +111,16 @@ impl Worker {
     /// Records that a settlement other than a renewal is about to be sent.
     fn settling(&self, index: usize, outcome: Outcome) {
         self.change(index, |one, now| {
-            (one.held_until, one.is_accepted) = (one.held_until.min(now), outcome == Outcome::Accept)
+            one.held_until = one.held_until.min(now);
+            one.is_accepted = outcome == Outcome::Accept;
+            one.is_snoozed = outcome == Outcome::Snooze;
         });
     }
 
     async fn with_unary_calls(&mut self, api: &Api) {
         let is_slow = self.has_faults() && self.dice.chance(15);
-        let (asked, lock) = (self.run_state.now(), if is_slow { 3 * LOCK } else { LOCK });
+        let (asked, lock) =
+            (self.run_state.now(), if is_slow && self.dice.chance(80) { 3 * LOCK } else { LOCK });
         let request = proto::ReceiveRequest {
             group_id: self.plan.name.to_owned(),
             topics: self.plan.topics.clone(),
@@ -136,18 +149,24 @@ impl Worker {
             }
         }
         if is_slow && !held.is_empty() {
-            sleep(self.dice.time(Duration::ZERO, LOCK)).await;
+            // A short lock can expire before its renewal.
+            sleep(self.dice.time(Duration::ZERO, LOCK * 3 / 2)).await;
             let (sent, renewals) = (
                 self.run_state.now(),
                 held.iter().map(|(index, one)| (*index, one.clone(), Outcome::Renew)).collect(),
             );
             for (index, _) in self.settle(api, renewals).await {
-                self.change(index, |one, _| one.held_until = sent + lock);
+                self.change(index, |one, _| one.held_until = (sent + lock).min(asked + JOB_TIMEOUT));
             }
             sleep(self.dice.time(Duration::ZERO, LOCK)).await;
         }
-        let outcomes =
-            Vec::from_iter(held.into_iter().filter_map(|(index, one)| Some((index, one, self.choose()?))));
+        if self.has_faults() && !held.is_empty() && self.dice.chance(2) {
+            // The locks expire, and other workers may get the records meanwhile.
+            sleep(self.dice.time(LOCK, 2 * LOCK)).await;
+        }
+        let outcomes = Vec::from_iter(
+            held.into_iter().filter_map(|(index, one)| Some((index, one, self.choose_or_snooze()?))),
+        );
         outcomes.iter().for_each(|(index, _, outcome)| self.settling(*index, *outcome));
         for (index, _) in
             self.settle(api, outcomes).await.into_iter().filter(|(_, outcome)| *outcome == Outcome::Accept)
@@ -165,9 +184,11 @@ impl Worker {
         if outcomes.is_empty() {
             return Vec::new();
         }
-        let settlements = outcomes
-            .iter()
-            .map(|(_, one, outcome)| proto::Settlement { outcome: *outcome as i32, ..one.clone() });
+        let settlements = outcomes.iter().map(|(_, one, outcome)| proto::Settlement {
+            outcome: *outcome as i32,
+            duration_ms: (*outcome == Outcome::Snooze).then_some(SNOOZE_MS),
+            ..one.clone()
+        });
         let request =
             proto::SettleRequest { group_id: self.plan.name.to_owned(), settlements: settlements.collect() };
         let Ok(answer) = api.within(Duration::ZERO, api.queues().settle(deadline(request))).await else {
