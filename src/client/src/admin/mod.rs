@@ -7,6 +7,7 @@ mod deleted_topics;
 mod groups;
 mod offsets;
 mod placement;
+mod queue_pause;
 mod queues;
 mod schemas;
 mod topics;

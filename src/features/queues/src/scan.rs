@@ -23,6 +23,8 @@ const READ_BYTES_PER_RECORD: u32 = 2 << 10;
 const MAX_READ_BYTES: u32 = 4 << 20;
 /// The maximum size of a read of uploaded records. They should stay in the cache until they are delivered.
 const MAX_UPLOADED_READ_BYTES: u32 = 512 << 10;
+/// How often a scan that waits for records looks whether records were deleted.
+const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Neighbouring records are reported together if their timestamps differ by less than this.
 const SAME_TIME_MS: u64 = 1_000;
 
@@ -63,8 +65,13 @@ impl Queues {
             ..ReadRequest::one(partition.clone(), from, max_bytes as usize)
         };
         wanted.partitions[0].last_epoch = request.last_leader_epoch.map(LeaderEpoch);
-        let mut read = self.logs.read(wanted).await?;
-        let batches = match read.take_one() {
+        let mut read = tokio::select! {
+            biased;
+            // Without its scan's answer, an idle queue would not learn of deleted records.
+            () = self.await_deletion(&partition), if request.max_wait_ms > 0 => None,
+            read = self.logs.read(wanted) => Some(read?),
+        };
+        let batches = match read.as_mut().map_or(Ok(None), |read| read.take_one()) {
             Ok(batches) => batches,
             Err(error) => return move_into_range(error),
         };
@@ -74,6 +81,7 @@ impl Queues {
             last_leader_epoch: request.last_leader_epoch,
             log_start_offset: self.logs.local_log_start(&partition).unwrap_or(Offset::ZERO).get(),
             is_at_end: request.max_records > 0 && batches.is_none(),
+            lost_records: 0,
         };
         if request.max_records > 0
             && let Some(batches) = batches
@@ -81,6 +89,7 @@ impl Queues {
             let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
             list_records(&mut response, &batches, request, max_inflated_bytes).map_err(unreadable)?;
             for gap in batches.lost.iter().filter(|gap| gap.next_offset <= response.next_offset) {
+                response.lost_records += (gap.next_offset - gap.first_offset.max(from.get())).max(0);
                 tracing::warn!(
                     topic = gap.topic,
                     partition = gap.partition,
@@ -91,6 +100,14 @@ impl Queues {
             }
         }
         Ok(response)
+    }
+
+    /// Waits until the start of a partition's log has changed.
+    async fn await_deletion(&self, partition: &PartitionRef) {
+        let start = self.logs.local_log_start(partition);
+        while self.logs.local_log_start(partition) == start {
+            tokio::time::sleep(DELETION_CHECK_INTERVAL).await;
+        }
     }
 
     /// Whether the object store has the record at this offset.
