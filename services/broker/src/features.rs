@@ -17,7 +17,7 @@ use thalweg_delays::Delays;
 use thalweg_groups::Groups;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::v1;
-use thalweg_queues::Queues;
+use thalweg_queues::{HeldRetention, Queues};
 use thalweg_registry::Schemas;
 use thalweg_runtime::byte_budget::Charge;
 use thalweg_runtime::{Dialer, Supervisor};
@@ -40,6 +40,8 @@ pub struct Features {
     pub groups: Arc<Groups>,
     /// Queues.
     pub queues: Arc<Queues>,
+    /// Retention that waits for queues.
+    pub held_retention: Arc<HeldRetention>,
     /// Searches for records.
     pub searches: Arc<Searches>,
     /// The parts of tiered storage that concern more than one partition.
@@ -70,13 +72,14 @@ impl Features {
 
         let groups =
             Arc::new(Groups::new(local.clone(), logs.clone(), coordinators.clone(), transactions.clone()));
+        let held_retention = Arc::new(HeldRetention::new(local.clone(), coordinators.clone()));
         let queues = Arc::new(Queues::new(logs.clone(), coordinators));
         let registry = Arc::new(RegistryAdapter(schemas.clone()));
         let searches = Arc::new(Searches::new(local.clone(), logs.clone(), registry.clone()));
         let offsets = Arc::new(GroupsAdapter(groups.clone()));
         let tiering =
             Arc::new(Tiering::new(local.clone(), logs.clone(), offsets, registry, config.store.is_default));
-        Features { logs, transactions, schemas, delays, groups, queues, searches, tiering }
+        Features { logs, transactions, schemas, delays, groups, queues, held_retention, searches, tiering }
     }
 }
 

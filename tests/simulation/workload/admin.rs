@@ -1,7 +1,7 @@
 //! Creates the topics of a run, and restores them.
 
 use super::connect;
-use super::queue::COMPACTED;
+use super::queue::{COMPACTED, held};
 use crate::run_state::{PASSING, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLEAN};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -74,6 +74,9 @@ pub(super) async fn create(
             ("local.retention.ms", "3000"),
         ];
         configs.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+    if name == held::TOPIC.name {
+        configs.extend(held::SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     let topic = NewTopic {
         name: name.to_owned(),

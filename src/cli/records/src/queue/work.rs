@@ -3,7 +3,7 @@
 mod command;
 mod decoder;
 mod error_output;
-mod halt;
+pub(super) mod halt;
 mod printer;
 mod processes;
 mod progress;
