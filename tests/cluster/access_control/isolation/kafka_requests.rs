@@ -87,10 +87,15 @@ fn reads(clauses: &str, own: &str, topic: &str, id: Uuid) -> Vec<KafkaEntry> {
     fetch.topics[0].topic_id = id;
     let mut as_follower = fetch.clone();
     as_follower.replica_id = 2;
+    // Not even the super user can make a queue read its own state.
+    let joining = match topic {
+        "__consumer_offsets" => "denied, shows error codes [42]",
+        _ => "denied, shows error codes []",
+    };
     vec![
         entry(clauses, fetch),
         entry(ANY, as_follower),
-        entry("denied, shows error codes []", join_queue(&format!("{own}-queue"), topic)),
+        entry(joining, join_queue(&format!("{own}-queue"), topic)),
         entry(
             clauses,
             request!(ShareFetchRequest {
