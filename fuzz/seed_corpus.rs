@@ -64,6 +64,7 @@ fn main() -> io::Result<()> {
         [vec![key.len() as u8, value.len() as u8], key, value].concat()
     });
     write(&corpus.join("queue_record"), "queue", &framed.concat())?;
+    write(&corpus.join("dead_letter"), "letter", b"7own\n0jobs\n1q\n20\n342")?;
     for (name, outcome) in [("commit", Outcome::Commit), ("abort", Outcome::Abort)] {
         let (producer_id, producer_epoch) = (ProducerId(7), ProducerEpoch(1));
         let marker = EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: 3, keeps_epoch: false, began_after: None };

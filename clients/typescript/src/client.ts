@@ -189,7 +189,10 @@ export class Client {
     return dead.discard(this.#connection, dead.select(group, place));
   }
 
-  /** Writes the letters of jobs that are still dead to their topics again, where all groups read them. */
+  /**
+   * Writes the letters of jobs that are still dead to their topics again, where all groups read them.
+   * Other queues of these topics run the jobs again too.
+   */
   redriveDeadLetters(group: string, options: dead.RedriveOptions = {}): Promise<dead.Redrive> {
     return dead.redrive(this.#connection, group, options);
   }

@@ -63,6 +63,11 @@ fn a_redrive_sends_each_dead_job_once() {
         scope.spawn(|| letters_of_users_are_sent_once(&dev));
         scope.spawn(|| the_position_of_an_older_version_counts(&dev));
         scope.spawn(|| letters_of_a_former_queue_need_consent(&dev));
+        scope.spawn(|| a_letter_without_a_topic_id_ends_only_its_own_job(&dev));
+        scope.spawn(|| only_a_redrive_reaches_other_queues_and_says_so(&dev));
+        scope.spawn(|| a_key_keeps_its_order_when_the_dead_letter_topic_grows(&dev));
+        scope.spawn(|| a_copy_replaces_no_newer_value(&dev));
+        scope.spawn(|| a_retry_does_not_count_deleted_jobs(&dev));
     });
 }
 
@@ -150,6 +155,62 @@ fn letters_of_a_former_queue_need_consent(dev: &Dev) {
         assert_eq!(case.json(&format!("{REDRIVE} --include-unknown"))["records"], records);
     }
     assert_eq!(case.work(), "job\n");
+}
+
+fn a_letter_without_a_topic_id_ends_only_its_own_job(dev: &Dev) {
+    let case = Case { dev, name: "recreated" };
+    for (offset, value) in [(0, "former\n"), (1, "same\n")] {
+        let produce = format!(
+            "produce failed --partition 1 -H own=kept -H thalweg-dead-letter-topic=@ -H thalweg-dead-letter-group=@ \
+             -H thalweg-dead-letter-partition=1 -H thalweg-dead-letter-offset={offset}"
+        );
+        case.cli(&produce).input(value).run().ok();
+    }
+    Case::new(dev, case.name, "present\nsame\n");
+    assert_eq!(case.json(REDRIVE)["refused"].as_array().unwrap().len(), 1);
+    assert_eq!(case.work(), "present\nsame\n");
+}
+
+fn only_a_redrive_reaches_other_queues_and_says_so(dev: &Dev) {
+    let case = Case::new(dev, "shared", "retried\nredriven\n");
+    let other = "queue work @-other @ --until-end";
+    case.run(other);
+    case.run("queue retry @ --topic @:1 --offset 0");
+    assert!(case.cli(REDRIVE).run().ok().stderr.contains("other queues"));
+    assert_eq!(case.run(other), "redriven\n");
+}
+
+fn a_key_keeps_its_order_when_the_dead_letter_topic_grows(dev: &Dev) {
+    let case = Case { dev, name: "grown" };
+    case.run("topic create @ --partitions 4");
+    case.run("topic create @-failed --partitions 2");
+    case.run("queue configure @ --dead-letter-topic @-failed --order-by-key");
+    case.cli("produce @ --partition 3 --key k").input("first\n").run().ok();
+    case.reject_all();
+    case.run("topic alter @-failed --partitions 3");
+    case.cli("produce @ --partition 3 --key k").input("second\n").run().ok();
+    case.reject_all();
+    case.run(REDRIVE);
+    assert_eq!(case.work(), "first\nsecond\n");
+}
+
+fn a_copy_replaces_no_newer_value(dev: &Dev) {
+    let case = Case { dev, name: "compacted" };
+    case.run("topic create @ --partitions 1 --config cleanup.policy=compact");
+    case.run("queue configure @ --dead-letter-topic failed");
+    case.cli("produce @ --key k").input("old\n").run().ok();
+    case.reject_all();
+    case.cli("produce @ --key k").input("new\n").run().ok();
+    case.cli(REDRIVE).run().refused(&["newer value"]);
+    assert_eq!(case.work(), "new\n");
+    assert_eq!(case.json("queue retry @")["records"], 1);
+}
+
+fn a_retry_does_not_count_deleted_jobs(dev: &Dev) {
+    let case = Case::new(dev, "trimmed", "a\nb\n");
+    case.run("topic trim @ --all --force");
+    let result = case.json("queue retry @");
+    assert_eq!([&result["records"], &result["only_in_letters"]], [0, 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

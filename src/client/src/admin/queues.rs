@@ -125,6 +125,7 @@ impl Admin {
     }
 
     /// Lets the listed dead records be delivered again, to this queue only. Returns their number.
+    /// Fails with `REQUEST_TIMED_OUT` if the answer is lost: a repeat would retry those that have died again.
     pub async fn retry_dead_records(
         &self,
         request: &proto::RetryDeadRecordsRequest,
@@ -139,11 +140,12 @@ impl Admin {
         request: &proto::RetryDeadRecordsRequest,
     ) -> Result<proto::RetryDeadRecordsResponse, ClientError> {
         self.client
-            .call(|channel| async move { queues(channel).retry_dead_records(request.clone()).await })
+            .call_once(|channel| async move { queues(channel).retry_dead_records(request.clone()).await })
             .await
     }
 
     /// Writes the letters of records that are still dead to their topics again, where all groups read them.
+    /// Other queues of these topics run the jobs again too.
     /// Returns the sum of all steps, with the refused letters. After an error, call it again for the rest.
     pub async fn redrive_dead_letters(
         &self,

@@ -1,11 +1,14 @@
-//! Functions that scans and reads of stored batches have in common.
+//! Functions that scans, reads and writes of batches have in common.
 
+use bytes::Bytes;
 use std::ops::Range;
+use thalweg_cluster_logs::decode::weight;
 use thalweg_cluster_logs::logs::PartitionRef;
-use thalweg_core::batch::{BatchError, BatchRef};
+use thalweg_core::batch::{BatchBuilder, BatchError, BatchRef, HEADER_LEN, Header, ProducerStamp};
+use thalweg_core::compression::Compression;
 use thalweg_core::{ErrorCode, Offset, Timestamp};
-use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::QueuedPartition;
+use thalweg_proto::{ApiError, v1};
 
 /// The partition that a coordinator has named.
 pub fn partition_ref(partition: &QueuedPartition) -> Result<PartitionRef, ApiError> {
@@ -43,4 +46,19 @@ pub fn for_each_run(
         }
         Ok(())
     })
+}
+
+/// Encodes records as one batch.
+pub fn batch_of(records: &[&v1::Record], codec: Compression, now: Timestamp) -> Bytes {
+    let bytes: usize = records.iter().copied().map(weight).sum();
+    let mut batch = BatchBuilder::new(codec, HEADER_LEN + bytes);
+    for record in records {
+        let headers: Vec<_> = record
+            .headers
+            .iter()
+            .map(|header| Header { key: header.stored_key(), value: header.value.as_deref() })
+            .collect();
+        batch.append(now, record.key.as_deref(), record.value.as_deref(), &headers);
+    }
+    batch.finish(ProducerStamp::NONE)
 }

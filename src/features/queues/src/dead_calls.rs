@@ -1,8 +1,10 @@
 //! The calls that list, show, retry and discard dead records.
 
-use crate::read::{Format, read};
+use crate::read::{Format, look_up, read};
 use crate::{Queues, check};
+use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::logs::OffsetQuery;
 use thalweg_cluster_logs::{BrokerContext, CallFuture};
 use thalweg_coordination::unexpected_reply;
 use thalweg_core::ErrorCode;
@@ -12,6 +14,10 @@ use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use tokio::time::Instant;
+
+/// How long a retry looks for deleted records at most.
+const DELETION_CHECK_TIME: Duration = Duration::from_secs(2);
 
 impl Queues {
     /// Serves ListDeadRecords. Keep the charge as long as the response.
@@ -65,12 +71,57 @@ impl Queues {
         Box::pin(async move {
             check_selection(&self.context, &request.topic, request.partition, request.offset)?;
             let group = request.group_id.clone();
+            let deleted = self.count_deleted(caller, &request).await?;
             let (reply, _) = self.ask(caller, &group, Step::RetryDead(request)).await?;
             Ok(v1::RetryDeadRecordsResponse {
-                records: reply.retried,
-                only_in_letters: reply.only_in_letters,
+                records: (reply.retried - deleted.records).max(0),
+                only_in_letters: reply.only_in_letters + deleted.only_in_letters.min(reply.retried),
             })
         })
+    }
+
+    /// Counts the selected dead records that are deleted, and those of them with a letter. A queue lists them
+    /// until its next scan.
+    async fn count_deleted(
+        &self,
+        caller: &Caller,
+        request: &v1::RetryDeadRecordsRequest,
+    ) -> Result<v1::RetryDeadRecordsResponse, ApiError> {
+        let until = caller.cap(Instant::now() + DELETION_CHECK_TIME);
+        let mut deleted = v1::RetryDeadRecordsResponse::default();
+        let mut list = v1::ListDeadRecordsRequest {
+            group_id: request.group_id.clone(),
+            topic: request.topic.clone(),
+            ..Default::default()
+        };
+        while Instant::now() < until {
+            let (mut page, _) = self.list_dead_records(caller, list.clone()).await?;
+            let Some(first) = page.ranges.first().cloned() else { break };
+            page.ranges.retain(|dead| dead.topic == first.topic && dead.partition == first.partition);
+            let mut log_start = 0;
+            if request.partition.is_none_or(|index| index == first.partition) {
+                let partition = QueuedPartition {
+                    topic: first.topic.clone(),
+                    partition: first.partition,
+                    ..Default::default()
+                };
+                // A partition without a leader must not prevent the retry.
+                log_start = look_up(self, &partition, OffsetQuery::Earliest, until).await.unwrap_or(0);
+            }
+            for dead in &page.ranges {
+                let gone = dead.offset..log_start.min(dead.last_offset + 1);
+                let count = match request.offset {
+                    Some(offset) => i64::from(gone.contains(&offset)),
+                    None => (gone.end - gone.start).max(0),
+                };
+                deleted.records += count;
+                deleted.only_in_letters += if dead.is_copied { count } else { 0 };
+            }
+            let end_of_partition = v1::DeadRecords { last_offset: i64::MAX - 1, ..first };
+            list.after =
+                page.ranges.pop().filter(|last| last.last_offset < log_start).or(Some(end_of_partition));
+        }
+        Ok(deleted)
     }
 
     /// Serves DiscardDeadRecords.

@@ -3,7 +3,8 @@
 //! One call writes one batch to one partition. So the retry of a failed copy creates no duplicates, unless
 //! the batch was written and the response got lost.
 
-use crate::letter::{Origin, batch_of, remove_instructions, without_value};
+use crate::batches::batch_of;
+use crate::letter::{Origin, remove_instructions, without_value};
 use crate::read::{Format, read};
 use crate::{Queues, check};
 use std::collections::BTreeMap;

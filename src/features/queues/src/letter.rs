@@ -1,14 +1,13 @@
 //! The format of a dead letter: the record, followed by headers that tell where it comes from.
+//!
+//! A fuzz target includes this file, so it uses nothing else of its crate.
 
 use bytes::Bytes;
-use thalweg_cluster_logs::decode::weight;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_core::TopicId;
 use thalweg_core::config::TopicConfig;
 use thalweg_core::delay::{AFTER_HEADER, AT_HEADER};
 use thalweg_core::message_id::{ID_HEADER, STORED_ID_HEADER};
 use thalweg_core::queue::{DEAD_LETTER_HEADER, letter_checksum};
-use thalweg_core::{Timestamp, TopicId};
 use thalweg_proto::internal::v1::QueuedPartition;
 use thalweg_proto::v1;
 
@@ -75,6 +74,13 @@ impl Letter {
             author,
             record,
         })
+    }
+
+    /// Whether the letter has the key, the value and the headers of this record.
+    pub fn has_content_of(&self, record: &v1::Record) -> bool {
+        self.record.key == record.key
+            && self.record.value == record.value
+            && checksum(&self.record) == checksum(record)
     }
 }
 
@@ -148,21 +154,6 @@ pub fn remove_instructions(record: &mut v1::Record, target: &TopicConfig) {
     for header in record.headers.iter_mut().filter(|header| header.key == ID_HEADER) {
         header.key = STORED_ID_HEADER.to_owned();
     }
-}
-
-/// Encodes records as one batch.
-pub fn batch_of(records: &[&v1::Record], codec: Compression, now: Timestamp) -> Bytes {
-    let bytes: usize = records.iter().copied().map(weight).sum();
-    let mut batch = BatchBuilder::new(codec, HEADER_LEN + bytes);
-    for record in records {
-        let headers: Vec<_> = record
-            .headers
-            .iter()
-            .map(|header| Header { key: header.stored_key(), value: header.value.as_deref() })
-            .collect();
-        batch.append(now, record.key.as_deref(), record.value.as_deref(), &headers);
-    }
-    batch.finish(ProducerStamp::NONE)
 }
 
 /// Covers the key, the value and the headers in any order, apart from those that servers and tracing change.

@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use thalweg_cluster_logs::decode::{self, RecordSelection};
-use thalweg_cluster_logs::logs::{ReadRequest, ReadSource};
+use thalweg_cluster_logs::logs::{
+    Deadlines, Isolation, OffsetQuery, OffsetsRequest, ReadRequest, ReadSource,
+};
 use thalweg_core::batch::{BatchError, BatchIter};
 use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
@@ -122,6 +124,33 @@ pub async fn read(
         }
     }
     result
+}
+
+/// The offsets from the start of a partition's log to its high watermark.
+pub async fn log_range(
+    queues: &Queues,
+    partition: &QueuedPartition,
+    until: Instant,
+) -> Result<Range<i64>, ApiError> {
+    let start = look_up(queues, partition, OffsetQuery::Earliest, until).await?;
+    Ok(start..look_up(queues, partition, OffsetQuery::Latest, until).await?)
+}
+
+/// The start or the end of a partition's log.
+pub async fn look_up(
+    queues: &Queues,
+    partition: &QueuedPartition,
+    query: OffsetQuery,
+    until: Instant,
+) -> Result<i64, ApiError> {
+    let request = OffsetsRequest {
+        partitions: vec![partition_ref(partition)?],
+        query,
+        isolation: Isolation::ReadUncommitted,
+        deadlines: Deadlines::at(until),
+    };
+    let found = queues.logs.offsets(request).await?.pop().ok_or_else(timed_out)??;
+    Ok(found.required()?.get())
 }
 
 /// Whether this broker leads the partition, and its log starts after the offset.

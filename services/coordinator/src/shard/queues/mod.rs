@@ -58,7 +58,7 @@ pub(super) struct Queues {
     waiting: HashMap<CallId, GroupId>,
     /// The queues that may have changes that are not written.
     changed: BTreeSet<GroupId>,
-    /// The records of deleted queues that are not written.
+    /// The unwritten records that no queue has any more: those of deleted queues, and those before a claim.
     deletions: Vec<QueueRecord>,
     /// The copies that wait until the death of their records is durable.
     copies: VecDeque<(WriteId, QueueOrder)>,

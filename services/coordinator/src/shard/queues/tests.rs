@@ -1,5 +1,6 @@
 //! The rules that a shard adds to a queue: durability, failover, waiting calls, retries and limits.
 
+mod claims;
 mod job_control;
 mod sharing;
 

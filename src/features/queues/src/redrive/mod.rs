@@ -6,19 +6,23 @@
 //!                 └───────────────────── the client's next call ◄────────────────────┘
 //! ```
 
+mod merge;
 mod plan;
 mod read;
 mod start;
+mod verify;
 mod write;
 
 use crate::Queues;
 use crate::dead_calls::{check_level, check_selection};
 use plan::Plan;
 use read::Chunk;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::decode::weight;
 use thalweg_coordination::unexpected_reply;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::assignor::TopicIdPartition;
@@ -66,12 +70,13 @@ impl Queues {
 }
 
 impl Redrive {
-    /// Handles the next letters of the first partition that has some left.
+    /// Handles the next letters of one partition.
     async fn resume(self, mut position: RedrivePosition) -> Result<RedriveDeadLettersResponse, ApiError> {
         let topic = self.topic_of(&position)?;
-        let Some(index) = next_partition(&position) else { return Ok(RedriveDeadLettersResponse::default()) };
-        let offsets = position.next_offsets[index]..position.end_offsets[index];
-        let chunk = self.read(partition_of(&topic, index), offsets).await?;
+        let Some((index, chunk)) = self.next_chunk(&topic, &position).await? else {
+            return Ok(RedriveDeadLettersResponse::default());
+        };
+        self.caller.access.charge_read_quota(chunk.records.iter().map(weight).sum());
         // A task of its own, so that a client that goes away leaves no claims behind.
         let sending = tokio::spawn(self.send(chunk, position.redrive_id));
         let (response, next_offset) = sending.await.map_err(|_| shutting_down())??;
@@ -88,13 +93,17 @@ impl Redrive {
         let Chunk { partition, offsets, records, charge: _charge } = chunk;
         let sent_end = self.sent_by_older_versions(&partition).await?;
         let mut plan = Plan::new(partition.clone(), offsets.clone());
-        let letters = plan.select(records, &self.request, &self.caller.access);
+        let mut letters = plan.select(records, &self.request, &self.caller.access);
+        self.identify(&mut letters).await?;
         let claim = ClaimLetters {
             redrive_id,
             partition: Some(partition),
             letters: letters.iter().map(plan::reference).collect(),
         };
-        let claimed = self.ask(&self.caller, Step::ClaimLetters(claim)).await?;
+        let (reply, _) =
+            self.queues.ask(&self.caller, &self.request.group_id, Step::ClaimLetters(claim)).await?;
+        let claimed = reply.letters.ok_or_else(unexpected_reply)?;
+        let interrupted = reply.dead.unwrap_or_default().ranges;
         if claimed.is_busy {
             tokio::time::sleep(BUSY_PAUSE).await;
             return Ok((RedriveDeadLettersResponse::default(), offsets.start));
@@ -102,7 +111,8 @@ impl Redrive {
         if claimed.states().count() != letters.len() {
             return Err(unexpected_reply());
         }
-        let copies = plan.decide(letters.into_iter().zip(claimed.states()), sent_end, &self.request);
+        let copies =
+            plan.decide(letters.into_iter().zip(claimed.states()), sent_end, &interrupted, &self.request);
         let written = self.write(copies, &mut plan, self.caller.cap(Instant::now() + WRITE_TIME)).await;
         let (finished, response) = if written.is_ok() { plan.complete() } else { plan.interrupted() };
 
@@ -143,11 +153,12 @@ fn partition_of(topic: &TopicImage, index: usize) -> QueuedPartition {
     )
 }
 
-/// The index of the first partition with letters left.
-fn next_partition(position: &RedrivePosition) -> Option<usize> {
-    position.next_offsets.iter().zip(&position.end_offsets).position(|(next, end)| next < end)
+/// The index and the remaining offsets of each partition with letters left.
+fn remaining(position: &RedrivePosition) -> Vec<(usize, Range<i64>)> {
+    let ranges = position.next_offsets.iter().zip(&position.end_offsets).map(|(next, end)| *next..*end);
+    ranges.enumerate().filter(|(_, offsets)| !offsets.is_empty()).collect()
 }
 
 fn unless_complete(position: RedrivePosition) -> Option<RedrivePosition> {
-    next_partition(&position).is_some().then_some(position)
+    (!remaining(&position).is_empty()).then_some(position)
 }

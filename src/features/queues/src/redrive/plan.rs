@@ -20,8 +20,10 @@ pub struct Outgoing {
     pub letter: Letter,
     /// The message id of the copy. It is the same in each attempt, so the topic stores only one copy.
     pub message_id: String,
-    /// Whether the queue has confirmed that this record is dead.
-    is_verified: bool,
+    /// Whether the queue has confirmed that this record is dead, and no other doubt is left.
+    pub is_verified: bool,
+    /// Whether an interrupted redrive has claimed the record, and so may have written the copy.
+    pub was_claimed: bool,
 }
 
 /// The decisions and results for a range of a dead-letter topic.
@@ -73,13 +75,17 @@ impl Plan {
     }
 
     /// The letters to write, given what the queue knows about each. An older version has written those
-    /// below the offset `sent_end` already.
+    /// below the offset `sent_end` already. `interrupted` has the records that were claimed before.
     pub fn decide(
         &mut self,
         letters: impl Iterator<Item = (Letter, LetterState)>,
         sent_end: i64,
+        interrupted: &[v1::DeadRecords],
         request: &RedriveDeadLettersRequest,
     ) -> Vec<Outgoing> {
+        let interrupted = BTreeSet::from_iter(
+            interrupted.iter().map(|dead| (dead.topic.clone(), Some(dead.partition), Some(dead.offset))),
+        );
         let mut outgoing = Vec::new();
         let mut message_ids = BTreeSet::new();
         for (letter, state) in letters {
@@ -93,7 +99,9 @@ impl Plan {
             let message_id = self.message_id(&letter, &request.group_id);
             if message_ids.insert(message_id.clone()) {
                 let is_verified = state == LetterState::Dead && letter.author != Author::Editor;
-                outgoing.push(Outgoing { letter, message_id, is_verified });
+                let was_claimed =
+                    interrupted.contains(&(letter.topic.clone(), letter.partition, letter.offset));
+                outgoing.push(Outgoing { letter, message_id, is_verified, was_claimed });
             } else {
                 self.response.skipped += 1;
             }
@@ -113,6 +121,14 @@ impl Plan {
         self.refused.push(reference(&copy.letter));
         // Without a dead record to discard, the letter would fail every later redrive.
         self.report(&copy.letter, error, !copy.is_verified);
+    }
+
+    /// Notes that a letter is written only with `include_unknown`. The claim of an earlier redrive stays.
+    pub fn doubted(&mut self, copy: &Outgoing, reason: &str) {
+        if !copy.was_claimed {
+            self.refused.push(reference(&copy.letter));
+        }
+        self.report(&copy.letter, &ApiError::new(ErrorCode::OffsetOutOfRange, reason), !copy.is_verified);
     }
 
     /// The results for the coordinator and for the client, after all letters were written or refused.

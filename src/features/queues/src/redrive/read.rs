@@ -54,7 +54,6 @@ impl Redrive {
                     max_inflated_bytes: self.queues.context.config.limits.max_inflated_bytes,
                 };
                 let decoded = decode(&batches.bytes, selection, &mut Vec::new()).map_err(unreadable)?;
-                self.caller.access.charge_read_quota(decoded.bytes);
                 response.charge.grow(decoded.bytes);
                 (decoded.records, if decoded.is_complete { batches.next_offset } else { decoded.next_offset })
             }

@@ -64,7 +64,7 @@ impl Redrive {
         })
     }
 
-    async fn describe(&self, queue: &str) -> Result<v1::DescribeQueueResponse, ApiError> {
+    pub(super) async fn describe(&self, queue: &str) -> Result<v1::DescribeQueueResponse, ApiError> {
         let broker = Caller::of_broker(self.caller.until());
         let (reply, _) = self.queues.ask(&broker, queue, Step::Describe(Default::default())).await?;
         reply.description.ok_or_else(unexpected_reply)

@@ -2,7 +2,8 @@
 
 use super::Redrive;
 use super::plan::{MESSAGE_ID_PREFIX, Outgoing, Plan};
-use crate::letter::{Letter, batch_of, remove_instructions};
+use crate::batches::batch_of;
+use crate::letter::{Letter, remove_instructions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
@@ -44,7 +45,10 @@ impl Redrive {
             of_partition.push(copy);
         }
         for ((_, index), (topic, copies)) in targets {
-            self.write_to(topic, index, &copies, plan, until).await?;
+            let needed = self.needed(topic, index, copies, plan, until).await?;
+            if !needed.is_empty() {
+                self.write_to(topic, index, &needed, plan, until).await?;
+            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 mod checks;
 mod dead_letters;
 mod deliveries;
+mod redrives;
 mod scans;
 
 use parking_lot::Mutex;
