@@ -193,6 +193,12 @@ else:
         await worker.run(lambda _: worker.stop() or thalweg.Retry(0))
         self.assert_next_delivery(3)
 
+    async def test_a_returned_exception_class_fails_the_job(self):
+        self.write()
+        worker = self.client.worker(self.topic, self.topic)
+        worker.run(lambda _: worker.stop() or thalweg.Reject)
+        self.assert_next_delivery(2)
+
     async def test_a_cancellation_follows_a_send_that_waits_for_its_topic(self):
         sending = self.aio.producer(self.topic, linger=100).send("x", delay=3600, delay_id="id")
         _, cancellation = await asyncio.gather(sending, self.aio.cancel_delayed(self.topic, "id"))

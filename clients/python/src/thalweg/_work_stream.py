@@ -86,6 +86,9 @@ class WorkStream:
             return
         if isinstance(result, BaseException):
             settlement = self._failed(lock, result)
+        elif isinstance(result, type) and issubclass(result, BaseException):
+            mistake = TypeError(f"the handler has returned the class {result.__name__}; raise it instead")
+            settlement = self._failed(lock, mistake)
         else:
             settlement = Settlement(outcome=queue_pb2.OUTCOME_ACCEPT)
         with self._mutex:
