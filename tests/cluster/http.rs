@@ -228,7 +228,7 @@ async fn the_openapi_file_has_the_parameters_that_the_broker_knows() {
             .filter(|(name, _)| *name != "parameters")
             .map(move |method| (path, method))
     }));
-    assert_eq!(operations.len(), 14);
+    assert_eq!(operations.len(), 20);
     for (path, (method, operation)) in operations {
         let line = format!("{} {}?unknown", method.to_uppercase(), path.replace("{topic}", "t"));
         let message = web.call(&line, &[], "").await.json()["error"]["message"].as_str().unwrap().to_owned();

@@ -104,17 +104,16 @@ pub(crate) async fn reschedule(
     topic: &str,
     mut query: Query,
 ) -> Result<Response<Body>, HttpError> {
-    let due = match take_due(&mut query)?.ok_or_else(needs_one_time)? {
+    let due = take_due(&mut query)?;
+    let ids = take_ids(&mut query)?;
+    let partition = query.number("partition")?;
+    query.finish()?;
+    let due = match due.ok_or_else(needs_one_time)? {
         Due::AfterMs(millis) => NewDue::AfterMs(millis),
         Due::AtMs(time) => NewDue::AtMs(time),
     };
-    let request = v1::RescheduleDelayedRecordsRequest {
-        topic: topic.to_owned(),
-        ids: take_ids(&mut query)?,
-        partition: query.number("partition")?,
-        due: Some(due),
-    };
-    query.finish()?;
+    let request =
+        v1::RescheduleDelayedRecordsRequest { topic: topic.to_owned(), ids, partition, due: Some(due) };
     let v1::RescheduleDelayedRecordsResponse { rescheduled, too_late, due_ms } =
         delays(upstream).reschedule_delayed_records(request).await?.into_inner();
     let answer = json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms});
