@@ -185,6 +185,20 @@ else:
         await asyncio.wait_for(worker.run(handler), 60)
         self.assertEqual(self.client.describe_queue(self.topic).partitions[0].accepted_total, 1)
 
+    async def test_a_snooze_in_a_task_group_does_not_count(self):
+        async def snooze():
+            raise thalweg.Snooze(0)
+
+        async def handler(_):
+            worker.stop()
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(snooze())
+
+        self.write()
+        worker = self.aio.worker(self.topic, self.topic)
+        await worker.run(handler)
+        self.assert_next_delivery(1)
+
     async def test_a_returned_exception_counts_as_raised(self):
         self.write()
         worker = self.client.worker(self.topic, self.topic)

@@ -1,7 +1,9 @@
 """Keeps a worker connected to its queue. One thread reads the stream. Another one watches the time, and ends it."""
 
+import builtins
 import math
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -85,7 +87,7 @@ class WorkStream:
         if lock not in self._locks.running or self._pid != os.getpid():
             return
         if isinstance(result, BaseException):
-            settlement = self._failed(lock, result)
+            settlement = self._failed(lock, _ungrouped(result))
         elif isinstance(result, type) and issubclass(result, BaseException):
             mistake = TypeError(f"the handler has returned the class {result.__name__}; raise it instead")
             settlement = self._failed(lock, mistake)
@@ -219,6 +221,15 @@ class WorkStream:
                 self._locks.tick(time.monotonic())
                 self._has_requests.notify_all()
             time.sleep(_TICK)
+
+
+def _ungrouped(cause: BaseException) -> BaseException:
+    """Returns the first exception of a group, as a `TaskGroup` raises it, if all of them have the same type."""
+    if sys.version_info >= (3, 11) and isinstance(cause, builtins.BaseExceptionGroup):
+        first, *others = map(_ungrouped, cause.exceptions)
+        if all(type(other) is type(first) for other in others):
+            return first
+    return cause
 
 
 def _describe(cause: BaseException) -> str:
