@@ -37,13 +37,15 @@ async fn a_repeat_gets_the_first_position_and_is_not_stored() {
     let mut dev = Dev::start_with_variables(vec![("THALWEG_HTTP_LISTEN", web.0.clone())]);
     let api = Api::connect(&dev).await;
     api.create_topic("hooks", 8, &[]).await;
-    for topic in ["copies", "conditions", "later", "transactions"] {
+    for topic in ["copies", "conditions", "later", "several", "headers", "transactions"] {
         api.create_topic(topic, 1, &[]).await;
     }
     all_ports_choose_the_same_partition(&dev, &web).await;
     copies_are_no_repeats(&dev, &web).await;
     a_repeated_conditional_write_succeeds(&dev, &web).await;
     delayed_records_are_delivered_once(&dev, &web).await;
+    one_cancellation_reaches_all_records_of_an_id(&dev, &web).await;
+    no_header_is_ignored_silently(&web).await;
     only_a_commit_takes_an_id(&dev, &web).await;
 
     dev.kill();
@@ -123,6 +125,26 @@ async fn delayed_records_are_delivered_once(dev: &Dev, web: &Web) {
         assert_eq!(post(web, "later/records?delay=10ms", id, id).await[0]["repeat"], true);
     }
     assert_eq!(texts(&delivered(|args| dev.cli(args), "later", 0), "value"), ["soon"]);
+}
+
+async fn one_cancellation_reaches_all_records_of_an_id(dev: &Dev, web: &Web) {
+    assert_eq!(post(web, "several/records?delay=1d&input=lines", "a", "1\n2").await[1]["delay_id"], "a");
+    let write = dev.cli(&["produce", "several", "--delay", "1d", "--message-id", "b"]).input("3\n4\n");
+    assert_eq!(texts(&json_lines(write), "delay_id"), ["b", "b"]);
+    dev.cli(&["delayed", "cancel", "several", "a", "b"]).run().ok();
+    assert!(waiting(dev.cli(&[]), "several").is_empty());
+}
+
+async fn no_header_is_ignored_silently(web: &Web) {
+    for position in [new_at(0), repeat_of(0)] {
+        let response = web.call("POST /topics/headers/records", &["thalweg-message-id: a"], "").await;
+        assert_eq!(response.json()["records"], position);
+    }
+    for (query, header) in [("", "thalweg-delay: 1h"), ("delay=1h&header=thalweg-delay-id:a", "accept: */*")]
+    {
+        let response = web.call(&format!("POST /topics/headers/records?{query}"), &[header], "").await;
+        assert!(response.json()["warnings"][0].as_str().unwrap().contains("has no effect"));
+    }
 }
 
 async fn only_a_commit_takes_an_id(dev: &Dev, web: &Web) {

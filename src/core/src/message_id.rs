@@ -83,6 +83,14 @@ pub fn numbered(id: &str, index: usize) -> String {
     if index == 0 { id.to_owned() } else { format!("{id} (record {})", index + 1) }
 }
 
+/// The id of the request or file from which [`numbered`] has made `id`. Other ids stay as they are.
+pub fn unnumbered(id: &str) -> &str {
+    match id.strip_suffix(')').and_then(|rest| rest.rsplit_once(" (record ")) {
+        Some((plain, number)) if !plain.is_empty() && number.parse::<usize>().is_ok() => plain,
+        _ => id,
+    }
+}
+
 /// The value of the last header with this name. A null value counts as empty.
 #[inline]
 fn last_value<'a>(headers: impl Iterator<Item = Header<'a>>, name: &str) -> Option<&'a [u8]> {

@@ -32,7 +32,8 @@ pub(crate) struct RequestId {
 }
 
 impl RequestId {
-    /// Takes the id from the parameter `message_id`, the header that `id_header` names, or `Idempotency-Key`.
+    /// Takes the id from the parameter `message_id`, the header that `id_header` names,
+    /// `thalweg-message-id` or `Idempotency-Key`.
     pub(crate) fn parse(query: &mut Query, request: &HeaderMap) -> Result<Option<RequestId>, HttpError> {
         let (value, is_implicit) = match (query.bytes("message_id")?, query.bytes("id_header")?) {
             (Some(_), Some(_)) => {
@@ -40,6 +41,9 @@ impl RequestId {
             }
             (Some(id), None) => (id, false),
             (None, Some(name)) => (record_headers::required(request, &name)?, false),
+            (None, None) if request.contains_key(ID_HEADER) => {
+                (record_headers::required(request, &ID_HEADER.into())?, false)
+            }
             (None, None) => match request.get(IDEMPOTENCY_KEY).map(|key| unquoted(key.as_bytes())) {
                 None | Some([]) => return Ok(None),
                 Some(key) => (Bytes::copy_from_slice(key), true),

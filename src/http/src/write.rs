@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::Timestamp;
-use thalweg_core::delay::{AFTER_HEADER, AT_HEADER};
+use thalweg_core::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER};
 use thalweg_core::partitioner::partition_for_key;
 use thalweg_core::units::bare_number_warning;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
@@ -43,6 +43,10 @@ const JSON_LINES: [&str; 5] = [
     "application/x-jsonlines",
 ];
 
+/// The record headers of a delay, each with the parameter that does the same.
+const DELAY_PARAMETERS: [(&str, &str); 3] =
+    [(AFTER_HEADER, "delay"), (AT_HEADER, "deliver_at"), (ID_HEADER, "delay_id")];
+
 /// The parameters of a write.
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
@@ -62,6 +66,8 @@ pub(crate) struct Options {
     expected_offset: Option<i64>,
     write_id: String,
     id: Option<RequestId>,
+    /// The warnings about headers of the request.
+    header_warnings: Vec<String>,
 }
 
 /// A record, with the partition that its line names.
@@ -89,6 +95,7 @@ impl Options {
             input: input.unwrap_or(if has_values { Input::Values } else { Input::Body }),
             may_be_export: has_lines && input.is_none(),
             key: query.bytes("key")?,
+            header_warnings: unused_delay_headers(request, &headers),
             headers,
             trace_context: record_headers::trace_context(request),
             partition: query.number("partition")?,
@@ -117,6 +124,10 @@ impl Options {
                 "a delay header has no effect without the topic setting delay.header.enable".to_owned(),
             );
         }
+        if self.delay.is_some() && self.headers.iter().any(|header| header.key == ID_HEADER) {
+            warnings.push(format!("{ID_HEADER} has no effect with delay or deliver_at; use delay_id"));
+        }
+        warnings.extend_from_slice(&self.header_warnings);
         if self.keeps_partitions && self.partition.is_some() {
             warnings.push("keep_partitions has no effect with partition".to_owned());
         } else if self.keeps_partitions && input != Input::Json {
@@ -179,6 +190,17 @@ impl Options {
         })?;
         if headers > MAX_HEADERS { Err(too_many(format!("{MAX_HEADERS} headers"))) } else { Ok(records) }
     }
+}
+
+/// A warning for each delay header of a request that its records do not get.
+fn unused_delay_headers(request: &HeaderMap, of_records: &[v1::Header]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, parameter) in DELAY_PARAMETERS {
+        if request.contains_key(name) && of_records.iter().all(|header| header.key != name) {
+            warnings.push(format!("the request header {name} has no effect; use the parameter {parameter}"));
+        }
+    }
+    warnings
 }
 
 fn too_many(limit: String) -> HttpError {

@@ -238,7 +238,10 @@ fn append_to_log(
     let AppendOptions { acks, rules, end, dedup, .. } = options;
     let log = partition.log();
     let append_all = || log.append_with(batch, rules, end, epoch, now).map(|appended| (appended, Vec::new()));
-    let Some(engine) = dedup.filter(|_| batch.has_message_ids()) else { return Ok(append_all()) };
+    let engine = match dedup {
+        Some(engine) if batch.has_message_ids() => engine,
+        _ => return Ok(append_all()),
+    };
     // By the latest of all clocks, so that a wrong one cannot shorten the window.
     let stored_at = engine.clock.latest().wall.max(now.steady);
     let append_new = || log.append_deduplicated(batch, rules, end, epoch, now, stored_at);

@@ -60,6 +60,7 @@ pub fn require_level(engine: &Engine) -> Result<(), ApiError> {
 pub(crate) fn load(engine: &Engine, partition: &Arc<Partition>, epoch: LeaderEpoch) -> Result<(), ApiError> {
     let was_running = std::mem::replace(&mut partition.id_load().is_running, true);
     if !was_running {
+        warn_of_short_retention(engine, partition);
         let loader = Loader {
             partition: Arc::clone(partition),
             epoch,
@@ -79,6 +80,20 @@ pub(crate) fn load(engine: &Engine, partition: &Arc<Partition>, epoch: LeaderEpo
     Err(ApiError::new(IdError::NotLoaded.code(), message))
 }
 
+/// Warns if retention deletes records whose ids the next leader would need. Only a topic's first id shows
+/// that it uses them.
+fn warn_of_short_retention(engine: &Engine, partition: &Partition) {
+    let partition = partition.topic_partition();
+    let image = engine.metadata.image();
+    let Some(config) = image.topic(partition.topic.as_str()).map(|topic| &topic.config) else { return };
+    if config.cleanup_policy.delete && config.retention_ms.is_some_and(|ms| ms < config.dedup_window_ms) {
+        tracing::warn!(
+            %partition,
+            "retention.ms is shorter than dedup.window.ms, so a new leader stores repeats of deleted records"
+        );
+    }
+}
+
 /// One attempt to load the ids. A partition has at most one at a time.
 struct Loader {
     partition: Arc<Partition>,
@@ -89,7 +104,10 @@ struct Loader {
 
 impl Loader {
     async fn run(self) {
-        let failure = self.load().await.err().filter(|_| self.still_leads()).map(|error| error.message);
+        let failure = match self.load().await {
+            Err(error) if self.still_leads() => Some(error.message),
+            _ => None,
+        };
         let previous = std::mem::replace(&mut self.partition.id_load().failure, failure.clone());
         let Some(error) = failure else { return };
         if previous.is_none() {

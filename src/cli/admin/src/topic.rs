@@ -97,6 +97,9 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
             if let Some(total) = partitions {
                 stored = change(&admin, admin.create_partitions(&name, total), refuse).await?.configs;
+                eprintln!(
+                    "note: keys and message ids now select other partitions, so repeats of earlier records can be stored"
+                );
             }
             match global.output {
                 OutputFormat::Text => {

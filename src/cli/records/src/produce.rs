@@ -117,6 +117,10 @@ enum Target<'a, 't> {
 impl Sending<'_> {
     /// Warns if `--header` names a delay that does not apply. A caller may be unable to read the settings.
     async fn warn_of_ignored_delay(&self, client: &Client) {
+        let id_header = thalweg_core::delay::ID_HEADER;
+        if self.delay.is_some() && self.headers.iter().any(|header| header.key == id_header.as_bytes()) {
+            eprintln!("warning: {id_header} has no effect with --delay or --deliver-at; use --delay-id");
+        }
         if !thalweg_core::delay::Delay::is_named(self.headers.iter().copied()) {
             return;
         }

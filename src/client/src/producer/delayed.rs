@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use thalweg_core::batch::Header;
 use thalweg_core::delay::{self, AFTER_HEADER, AT_HEADER, DelayError, Due, ID_HEADER, TimeRange};
+use thalweg_core::message_id::unnumbered;
 use thalweg_core::{PartitionId, Timestamp, TopicName};
 
 /// When a record is due, at most 366 days from now, and the id by which it can be cancelled.
@@ -41,7 +42,7 @@ impl<'a> Delay<'a> {
 
     /// The id that the record gets, unless the broker makes one: the chosen id, or else its message id.
     fn id_for(self, record: &ProducerRecord<'_>) -> Option<String> {
-        self.id.or(record.message_id().ok().flatten()).map(str::to_owned)
+        self.id.or(record.message_id().ok().flatten().map(unnumbered)).map(str::to_owned)
     }
 
     /// Checks the delay, so that one record does not make the broker refuse a batch.

@@ -190,7 +190,7 @@ impl AppendedRequest {
 fn result_of(write: &Write, acks: Acks) -> v1::ProduceResult {
     let wants_acks = acks != Acks::None;
     let (base_offset, last_offset) = write.reported_offsets();
-    let repeats = write.repeats.iter().filter(|_| wants_acks);
+    let repeats = if wants_acks { write.repeats.iter() } else { [].iter() };
     v1::ProduceResult {
         partition: write.partition.topic_partition().partition.get(),
         base_offset: if wants_acks { base_offset.get() } else { Offset::NONE.get() },

@@ -49,9 +49,7 @@ pub struct Delay<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DelayError {
     /// The value of [`AFTER_HEADER`] is not valid.
-    #[error(
-        "the header {AFTER_HEADER} must be a text with milliseconds, or a whole number with a unit such as 10m"
-    )]
+    #[error("the header {AFTER_HEADER} must be a text with milliseconds, or a duration such as 10m or 1h30m")]
     NoDuration,
     /// The value of [`AT_HEADER`] is not valid.
     #[error("the header {AT_HEADER} must be a text with the milliseconds since the Unix epoch")]
@@ -93,13 +91,14 @@ impl<'a> Delay<'a> {
     /// The delay of a record with these headers. `self` is that of its request. If that has a time, the headers do not
     /// count: they may be left from an earlier delay. The last header of a name counts.
     /// The default id is the message id, so that a repeat is answered with the id of the first record.
+    /// It has no record number, so that one cancellation reaches all records of a request.
     pub fn of(self, headers: impl Iterator<Item = Header<'a>>) -> Result<Delay<'a>, DelayError> {
         let (mut after, mut at, mut id) = (None, None, self.id);
         let mut message_id = None;
         for header in headers {
             let text = || str::from_utf8(header.value?).ok();
             if header.key == crate::message_id::ID_HEADER.as_bytes() {
-                message_id = text();
+                message_id = text().map(crate::message_id::unnumbered);
             } else if self.due.is_some() {
                 continue;
             } else if header.key == AFTER_HEADER.as_bytes() {

@@ -76,7 +76,8 @@ impl Log {
         }
         ids.check_room(new.len())?;
         // The batch of an idempotent producer is appended even if it is empty, to store its sequences.
-        if let Some(first) = Repeat::of_whole_batch(&repeats, count).filter(|_| !header.producer_id.is_some())
+        if !header.producer_id.is_some()
+            && let Some(first) = Repeat::of_whole_batch(&repeats, count)
         {
             self.memory.message_ids.count_repeats(count);
             let offsets = first..=first.advance(header.last_offset_delta.into());

@@ -246,8 +246,9 @@ impl<'a> Input<'a> {
             (to_send.key, to_send.value) = (own.or(key), Some(value));
         }
         // Records without a key stay together, in the partition that an HTTP write with this id chooses too.
-        if let Some(id) =
-            args.message_id.as_ref().filter(|_| record.message_id.is_some() && to_send.key.is_none())
+        if let Some(id) = &args.message_id
+            && record.message_id.is_some()
+            && to_send.key.is_none()
         {
             let common = partition_for_key(id.as_bytes(), self.topic.partitions.len() as u32);
             to_send.partition = to_send.partition.or(args.expect_offset.is_none().then_some(common.get()));

@@ -70,8 +70,7 @@ pub async fn write(
     let mut parts = Vec::with_capacity(groups.len());
     for (group, result) in groups.iter().zip(results) {
         parts.push(match result {
-            Ok(split) if delay_ids.is_empty() => Part::Written(split.write),
-            Ok(split) => Part::Written(with_delayed_repeats(split)),
+            Ok(split) => Part::Written(with_delayed_repeats(split, !delay_ids.is_empty())),
             Err(error) if groups.len() == 1 => return Err(error),
             Err(error) => Part::Refused { partition: group.partition, error },
         });
@@ -147,10 +146,13 @@ fn delay_ids(
     records.iter().zip(places).map(|(record, place)| id_of(record, *place).unwrap_or_default()).collect()
 }
 
-/// The write to the partition, with the repeats that the shard has found. These have no offset.
-fn with_delayed_repeats(SplitWrite { mut write, stored }: SplitWrite) -> Write {
-    let delayed = stored.into_iter().flat_map(|result| result.repeats);
-    write.repeats.extend(delayed.map(|repeat| Repeat { index: repeat.index, first: Offset::NONE }));
+/// The write to the partition, with the repeats that the shard has found. Like other delayed records, these
+/// get an offset that stays empty, unless the response has their ids.
+fn with_delayed_repeats(SplitWrite { mut write, stored }: SplitWrite, has_delay_ids: bool) -> Write {
+    for v1::Repeat { index, .. } in stored.into_iter().flat_map(|result| result.repeats) {
+        let first = if has_delay_ids { Offset::NONE } else { write.base_offset.advance(index.into()) };
+        write.repeats.push(Repeat { index, first });
+    }
     write.repeats.sort_unstable_by_key(|repeat| repeat.index);
     write
 }

@@ -74,3 +74,16 @@ async fn a_stream_keeps_its_order_with_and_without_acks() {
         assert_eq!(fixture.waiting().await, ["1h", "2h"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_learns_that_its_delayed_record_is_a_repeat() {
+    let fixture = Fixture::start(ALLOWED).await;
+    for (sequence, is_repeat) in [(0, false), (1, true)] {
+        let mut write = request(&["1h"]);
+        write.producer = Some(v1::ProducerSequence { producer_id: 7, producer_epoch: 0, sequence });
+        let Some(Payload::Records(set)) = &mut write.payload else { unreachable!() };
+        set.records[0].headers.push(v1::Header::new(b"thalweg-message-id", Some("a".into())));
+        assert_eq!(fixture.write(write).await.unwrap().positions[0].repeat, is_repeat);
+    }
+    assert_eq!(fixture.waiting().await, ["1h"]);
+}
