@@ -130,7 +130,7 @@ type RefusedLetter struct {
 }
 
 // RedriveDeadLetters writes the letters of jobs that are still dead to their topics again, where all groups read them.
-// Other queues of these topics run the jobs again too.
+// Other queues skip the copies, except in compacted topics.
 // The options may be nil.
 func (c *Client) RedriveDeadLetters(ctx context.Context, group string, options *RedriveOptions) (result Redrive, _ error) {
 	o := orZero(options)

@@ -23,7 +23,7 @@ impl From<Holder> for internal::LockHolder {
 
 impl internal::ScanRequest {
     /// The request for an order. The leader may wait for records for `wait`.
-    pub fn new(order: &ScanOrder, wait: Duration) -> Self {
+    pub fn new(group_id: &str, order: &ScanOrder, wait: Duration) -> Self {
         let (from, last_leader_epoch) = match order.from {
             ScanFrom::Offset(offset, epoch) => (ScanStart::Offset(offset), epoch),
             ScanFrom::Time(time) => (ScanStart::TimestampMs(time.as_millis()), None),
@@ -34,6 +34,7 @@ impl internal::ScanRequest {
             last_leader_epoch,
             is_read_committed: order.is_read_committed,
             with_keys: order.with_keys,
+            group_id: group_id.to_owned(),
             max_records: order.max_records,
             max_wait_ms: wait.as_millis().try_into().unwrap_or(u32::MAX),
         }
@@ -55,6 +56,7 @@ impl From<internal::ScanResponse> for ScanResult {
             log_start: answer.log_start_offset,
             is_at_end: answer.is_at_end,
             lost_records: answer.lost_records,
+            replaced: answer.replaced_offsets,
         }
     }
 }

@@ -664,7 +664,7 @@ type Repeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The record's index among the request's records for this partition.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// The offset of the first record with this id.
+	// The offset of the first record with this id. For a delayed record: -1, or an offset that stays empty.
 	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1515,8 +1515,9 @@ type QueuePartition struct {
 	AcceptedTotal *int64 `protobuf:"varint,14,opt,name=accepted_total,json=acceptedTotal,proto3,oneof" json:"accepted_total,omitempty"`
 	// How many deliveries have failed, apart from those after which the record was dead.
 	RetriedTotal *int64 `protobuf:"varint,15,opt,name=retried_total,json=retriedTotal,proto3,oneof" json:"retried_total,omitempty"`
-	// How many records were deleted from the log before they were accepted or dead. Behind `scanned_offset`, each
-	// offset that retention or a trim deletes counts, and none that compaction deletes.
+	// How many records were deleted from the log before they were accepted, discarded, or dead with a dead-letter
+	// topic. Behind `scanned_offset`, each offset that retention or a trim deletes counts, and none that compaction
+	// deletes.
 	ExpiredTotal  *int64 `protobuf:"varint,16,opt,name=expired_total,json=expiredTotal,proto3,oneof" json:"expired_total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2042,7 +2043,8 @@ type RedriveDeadLettersRequest struct {
 	// Only that of the record at this offset. Needs `partition`.
 	Offset *int64 `protobuf:"varint,4,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	// Also write letters whose records the queue does not remember, for example because the queue or the topic was
-	// created again. Their jobs may be done already.
+	// created again. Their jobs may be done already. The same holds for letters that an interrupted redrive may have
+	// written, or whose keys may have newer values in a compacted topic.
 	IncludeUnknown bool `protobuf:"varint,5,opt,name=include_unknown,json=includeUnknown,proto3" json:"include_unknown,omitempty"`
 	// The `resume` of the previous answer. Absent: a new redrive.
 	Resume        *RedrivePosition `protobuf:"bytes,6,opt,name=resume,proto3" json:"resume,omitempty"`
@@ -2295,7 +2297,7 @@ type RefusedLetter struct {
 	Offset int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The reason.
 	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// Whether the letter itself is of no use: it lacks parts of its record, or names no topic of the queue.
+	// Whether this is only a warning: the letter lacks parts of its record, or the queue knows no dead record for it.
 	IsUnusable    bool `protobuf:"varint,4,opt,name=is_unusable,json=isUnusable,proto3" json:"is_unusable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

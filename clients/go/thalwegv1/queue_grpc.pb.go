@@ -70,7 +70,7 @@ type QueueServiceClient interface {
 	// Delivers such dead records again, with a new count. Other groups do not see them again.
 	// Errors: UNKNOWN_GROUP.
 	RetryDeadRecords(ctx context.Context, in *RetryDeadRecordsRequest, opts ...grpc.CallOption) (*RetryDeadRecordsResponse, error)
-	// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+	// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
 	// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
 	// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
 	// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
@@ -233,7 +233,7 @@ type QueueServiceServer interface {
 	// Delivers such dead records again, with a new count. Other groups do not see them again.
 	// Errors: UNKNOWN_GROUP.
 	RetryDeadRecords(context.Context, *RetryDeadRecordsRequest) (*RetryDeadRecordsResponse, error)
-	// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+	// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
 	// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
 	// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
 	// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).

@@ -191,7 +191,7 @@ export class Client {
 
   /**
    * Writes the letters of jobs that are still dead to their topics again, where all groups read them.
-   * Other queues of these topics run the jobs again too.
+   * Other queues skip the copies, except in compacted topics.
    */
   redriveDeadLetters(group: string, options: dead.RedriveOptions = {}): Promise<dead.Redrive> {
     return dead.redrive(this.#connection, group, options);

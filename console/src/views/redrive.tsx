@@ -42,7 +42,7 @@ export function RedriveDialog({
       close={close}
     >
       <p>
-        The letters of records that are still dead are written to their topics again. All groups and queues of these
+        The letters of records that are still dead are written to their topics again. The consumer groups of these
         topics read them. Use this for records that their topics no longer have.
       </p>
     </Dialog>

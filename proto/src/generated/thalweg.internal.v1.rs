@@ -2142,6 +2142,9 @@ pub struct ScanRequest {
     /// How long to wait for records, in milliseconds.
     #[prost(uint32, tag = "8")]
     pub max_wait_ms: u32,
+    /// The queue's id. Without it, the answer also has the copies that redrives have written for other queues.
+    #[prost(string, tag = "9")]
+    pub group_id: ::prost::alloc::string::String,
     /// Where to begin.
     #[prost(oneof = "scan_request::From", tags = "2, 3")]
     pub from: ::core::option::Option<scan_request::From>,
@@ -2180,6 +2183,9 @@ pub struct ScanResponse {
     /// The number of offsets that the scan has passed because the object store has lost their records.
     #[prost(int64, tag = "10")]
     pub lost_records: i64,
+    /// The dead records of this queue whose copies are among `records`.
+    #[prost(int64, repeated, tag = "11")]
+    pub replaced_offsets: ::prost::alloc::vec::Vec<i64>,
 }
 /// Records with consecutive offsets, and with one key if keys are wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2408,7 +2414,7 @@ pub struct QueueReply {
     /// To configure and describe.
     #[prost(message, optional, tag = "8")]
     pub description: ::core::option::Option<super::super::v1::DescribeQueueResponse>,
-    /// To list_dead.
+    /// To list_dead. To claim_letters: the records that an interrupted redrive has claimed before.
     #[prost(message, optional, tag = "9")]
     pub dead: ::core::option::Option<super::super::v1::ListDeadRecordsResponse>,
     /// To retry_dead: the number of records.

@@ -2434,7 +2434,7 @@ pub struct Repeat {
     /// The record's index among the request's records for this partition.
     #[prost(uint32, tag = "1")]
     pub index: u32,
-    /// The offset of the first record with this id.
+    /// The offset of the first record with this id. For a delayed record: -1, or an offset that stays empty.
     #[prost(int64, tag = "2")]
     pub offset: i64,
 }
@@ -10822,8 +10822,9 @@ pub struct QueuePartition {
     /// How many deliveries have failed, apart from those after which the record was dead.
     #[prost(int64, optional, tag = "15")]
     pub retried_total: ::core::option::Option<i64>,
-    /// How many records were deleted from the log before they were accepted or dead. Behind `scanned_offset`, each
-    /// offset that retention or a trim deletes counts, and none that compaction deletes.
+    /// How many records were deleted from the log before they were accepted, discarded, or dead with a dead-letter
+    /// topic. Behind `scanned_offset`, each offset that retention or a trim deletes counts, and none that compaction
+    /// deletes.
     #[prost(int64, optional, tag = "16")]
     pub expired_total: ::core::option::Option<i64>,
 }
@@ -10924,7 +10925,8 @@ pub struct RedriveDeadLettersRequest {
     #[prost(int64, optional, tag = "4")]
     pub offset: ::core::option::Option<i64>,
     /// Also write letters whose records the queue does not remember, for example because the queue or the topic was
-    /// created again. Their jobs may be done already.
+    /// created again. Their jobs may be done already. The same holds for letters that an interrupted redrive may have
+    /// written, or whose keys may have newer values in a compacted topic.
     #[prost(bool, tag = "5")]
     pub include_unknown: bool,
     /// The `resume` of the previous answer. Absent: a new redrive.
@@ -10981,7 +10983,7 @@ pub struct RefusedLetter {
     /// The reason.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
-    /// Whether the letter itself is of no use: it lacks parts of its record, or names no topic of the queue.
+    /// Whether this is only a warning: the letter lacks parts of its record, or the queue knows no dead record for it.
     #[prost(bool, tag = "4")]
     pub is_unusable: bool,
 }
@@ -11312,7 +11314,7 @@ pub mod queue_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
         /// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
         /// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
         /// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
@@ -11443,7 +11445,7 @@ pub mod queue_service_server {
             tonic::Response<super::RetryDeadRecordsResponse>,
             tonic::Status,
         >;
-        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
         /// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
         /// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
         /// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).

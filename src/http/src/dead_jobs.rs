@@ -52,7 +52,7 @@ pub(crate) async fn list(
         (None, None) => {
             let request = v1::ListDeadRecordsRequest { group_id, topic, page_size, after };
             let page = queues(upstream).list_dead_records(request).await?.into_inner();
-            let last = page.ranges.last().filter(|_| page.has_more);
+            let last = if page.has_more { page.ranges.last() } else { None };
             json!({
                 "dead": Vec::from_iter(page.ranges.iter().map(dead_range_json)),
                 "only_in_letters": page.only_in_letters,

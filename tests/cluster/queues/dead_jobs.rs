@@ -64,7 +64,7 @@ fn a_redrive_sends_each_dead_job_once() {
         scope.spawn(|| the_position_of_an_older_version_counts(&dev));
         scope.spawn(|| letters_of_a_former_queue_need_consent(&dev));
         scope.spawn(|| a_letter_without_a_topic_id_ends_only_its_own_job(&dev));
-        scope.spawn(|| only_a_redrive_reaches_other_queues_and_says_so(&dev));
+        scope.spawn(|| other_queues_do_not_run_a_job_again(&dev));
         scope.spawn(|| a_key_keeps_its_order_when_the_dead_letter_topic_grows(&dev));
         scope.spawn(|| a_copy_replaces_no_newer_value(&dev));
         scope.spawn(|| a_retry_does_not_count_deleted_jobs(&dev));
@@ -171,13 +171,19 @@ fn a_letter_without_a_topic_id_ends_only_its_own_job(dev: &Dev) {
     assert_eq!(case.work(), "present\nsame\n");
 }
 
-fn only_a_redrive_reaches_other_queues_and_says_so(dev: &Dev) {
+fn other_queues_do_not_run_a_job_again(dev: &Dev) {
     let case = Case::new(dev, "shared", "retried\nredriven\n");
     let other = "queue work @-other @ --until-end";
     case.run(other);
     case.run("queue retry @ --topic @:1 --offset 0");
-    assert!(case.cli(REDRIVE).run().ok().stderr.contains("other queues"));
-    assert_eq!(case.run(other), "redriven\n");
+    assert!(case.cli(REDRIVE).run().ok().stderr.contains("consumer groups"));
+    assert_eq!(case.run(other), "");
+    assert_eq!(case.work(), "retried\nredriven\n");
+
+    let export = case.run("consume @ --from-beginning --until-end -o json");
+    let copy = export.lines().find(|line| line.contains("thalweg-redrive-offset")).unwrap();
+    case.cli("produce @ --input json").input(copy).run().ok();
+    assert_eq!(case.run(other), "redriven\n", "the headers of a copy do not hide a new job");
 }
 
 fn a_key_keeps_its_order_when_the_dead_letter_topic_grows(dev: &Dev) {

@@ -200,7 +200,7 @@ class Client:
     def redrive_dead_letters(self, group: str, topic: str | None = None, *, include_unknown: bool = False) -> Redrive:
         """Writes the letters of jobs that are still dead to their topics again, where all groups read them.
 
-        Other queues of these topics run the jobs again too.
+        Other queues skip the copies, except in compacted topics.
         `include_unknown` adds the letters whose jobs the queue does not remember. Those jobs may be done already.
         """
         return _dead_records.redrive(self._connection, group, topic, include_unknown)

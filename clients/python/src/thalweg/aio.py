@@ -717,7 +717,7 @@ class Client:
     ) -> Redrive:
         """Writes the letters of jobs that are still dead to their topics again, where all groups read them.
 
-        Other queues of these topics run the jobs again too.
+        Other queues skip the copies, except in compacted topics.
         `include_unknown` adds the letters whose jobs the queue does not remember. Those jobs may be done already.
         """
         return await _in_thread(self._client.redrive_dead_letters, group, topic, include_unknown=include_unknown)

@@ -35,7 +35,7 @@ pub async fn carry_out(node: Arc<Node>, shard: PartitionId, QueueOrder { group, 
     versions.mark_unchanged();
     let result = match order {
         Order::Scan(order) => {
-            let result = scan(&node, &order).await;
+            let result = scan(&node, &group, &order).await;
             QueueResult::Scan(order, result)
         }
         Order::Copy(order) => {
@@ -50,16 +50,14 @@ pub async fn carry_out(node: Arc<Node>, shard: PartitionId, QueueOrder { group, 
     let _ = node.groups.send(shard, Message::Notice(ShardCall::QueueResult(group, result)));
 }
 
-async fn scan(node: &Node, order: &ScanOrder) -> Result<ScanResult, String> {
+async fn scan(node: &Node, group: &GroupId, order: &ScanOrder) -> Result<ScanResult, String> {
     let waiting = order.waits.then(|| node.waiting_scans.try_acquire().ok()).flatten();
     if order.waits && waiting.is_none() {
         tokio::time::sleep(PAUSE).await;
     }
     let wait = if waiting.is_some() { SCAN_WAIT } else { Duration::ZERO };
-    let (at, request) = (
-        TopicPartition::new(order.topic.clone(), order.at.partition),
-        internal::ScanRequest::new(order, wait),
-    );
+    let at = TopicPartition::new(order.topic.clone(), order.at.partition);
+    let request = internal::ScanRequest::new(group.as_str(), order, wait);
     let answer = ask_leader(node, &at, wait, request, async |mut client, request| client.scan(request).await);
     Ok(answer.await?.into())
 }

@@ -205,10 +205,10 @@ pub struct DiscardArgs {
 pub struct RetryArgs {
     #[command(flatten)]
     pub selection: DeadSelection,
-    /// Redrive: write the letters of the records that are still dead to their topics again, where all groups read them
+    /// Redrive: write the letters of the records that are still dead to their topics again, where consumer groups read them too
     #[arg(long, env = "THALWEG_QUEUE_FROM_DEAD_LETTER_TOPIC", value_parser = FalseyValueParser::new())]
     pub from_dead_letter_topic: bool,
-    /// Also write letters whose records the queue does not remember. Their jobs may be done already
+    /// Also write letters whose jobs may be done already, or whose keys may have newer values
     #[arg(long, env = "THALWEG_QUEUE_INCLUDE_UNKNOWN", value_parser = FalseyValueParser::new(), requires = "from_dead_letter_topic")]
     pub include_unknown: bool,
 }

@@ -145,7 +145,7 @@ impl Admin {
     }
 
     /// Writes the letters of records that are still dead to their topics again, where all groups read them.
-    /// Other queues of these topics run the jobs again too.
+    /// Other queues skip the copies, except in compacted topics.
     /// Returns the sum of all steps, with the refused letters. After an error, call it again for the rest.
     pub async fn redrive_dead_letters(
         &self,

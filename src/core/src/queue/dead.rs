@@ -103,6 +103,19 @@ impl Queue {
         self.marks.insert((Mark::Claimed, record.at), &one_offset(record.offset));
     }
 
+    /// Whether a redrive has claimed this record, and has not reported its result.
+    pub fn is_claimed(&self, record: Place) -> bool {
+        self.marks.contains((Mark::Claimed, record.at), record.offset)
+    }
+
+    /// Ends a claimed record before its copy is delivered. Its redrive may never report the copy, and the next
+    /// one cannot find a copy that has run and was deleted.
+    pub(super) fn found_copy(&mut self, record: Place, now: Time) {
+        if self.is_claimed(record) {
+            self.discard_dead(record.at, one_offset(record.offset), now);
+        }
+    }
+
     /// Ends the claim on a record whose letter was refused.
     pub fn unclaim(&mut self, record: Place) {
         self.marks.remove((Mark::Claimed, record.at), &one_offset(record.offset));
@@ -173,7 +186,10 @@ impl Partition {
     /// versions kept no marks, and an earlier queue with this id may have left letters too.
     pub(super) fn begin_marks(&self, log_start: i64, step: &mut Step<'_>) {
         let open = (Mark::Open, step.at);
-        let Some(cursor) = self.cursor.filter(|_| step.marks.floor(open).is_none()) else { return };
+        let Some(cursor) = self.cursor else { return };
+        if step.marks.floor(open).is_some() {
+            return;
+        }
         let first_run = self.runs.at_or_after(0).map_or(cursor.next, |(first, _)| first);
         let floor = match cursor.dead_total {
             0 => first_run,

@@ -1,6 +1,7 @@
 //! The work that a queue gives to the leaders of its partitions, and its results: scans of the log, and copies of
 //! dead records.
 
+use super::dead::Place;
 use super::partition::{DeadRange, Event, Partition, Step};
 use super::runs::{Counts, DeliveryMode, Run, State};
 use super::settings::Start;
@@ -95,6 +96,8 @@ pub struct ScanResult {
     pub is_at_end: bool,
     /// The number of offsets that the scan has passed because the object store has lost their records.
     pub lost_records: i64,
+    /// The offsets of the dead records whose redriven copies the scan has found.
+    pub replaced: Vec<i64>,
 }
 
 impl ScanResult {
@@ -233,6 +236,9 @@ impl Queue {
 
     /// Takes the result of a scan, or why it has failed. Returns whether the queue's changes must be written now.
     pub fn scanned(&mut self, order: &ScanOrder, result: Result<ScanResult, String>, now: Time) -> bool {
+        for &offset in result.iter().flat_map(|result| &result.replaced) {
+            self.found_copy(Place { at: order.at, offset }, now);
+        }
         self.change(order.at, now, |partition, step| partition.scanned(order, result, step)).unwrap_or(false)
     }
 
@@ -367,7 +373,7 @@ impl Partition {
         for Scanned { offsets, key, timestamp, record_bytes } in result.records {
             if cursor.next <= offsets.start && offsets.start < offsets.end && offsets.end <= result.next {
                 cursor.next = offsets.end;
-                let key = key.filter(|_| step.settings.is_ordered);
+                let key = if step.settings.is_ordered { key } else { None };
                 let run = Run::ready(offsets.end, key, timestamp, record_bytes);
                 self.add(offsets.start, run, step);
             }

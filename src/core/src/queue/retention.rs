@@ -60,9 +60,10 @@ impl Partition {
     /// A dead record is needed until it has a copy, because it could not be retried otherwise.
     fn needed_offset(&self) -> Offset {
         // Without a scan, the log may have been truncated, and have new records before the cursor.
-        let Some(cursor) = self.cursor.filter(|_| self.progress.has_last_scan_worked) else {
+        if !self.progress.has_last_scan_worked {
             return Offset::ZERO;
-        };
+        }
+        let Some(cursor) = self.cursor else { return Offset::ZERO };
         let live = self.runs.first_live().map(|(first, _)| first);
         let uncopied = self.runs.dead(false).keys().next().copied();
         Offset(live.into_iter().chain(uncopied).fold(cursor.next, i64::min))

@@ -408,7 +408,8 @@ impl Queue {
     /// The state of a partition, for people.
     pub fn summary(&self, at: TopicIdPartition) -> Option<PartitionSummary> {
         let summary = self.partitions.get(&at)?.summary();
-        Some(PartitionSummary { totals: summary.totals.filter(|_| self.is_extended), ..summary })
+        let totals = if self.is_extended { summary.totals } else { None };
+        Some(PartitionSummary { totals, ..summary })
     }
 
     /// When [`tick`](Self::tick) must be called next, as [`Time::steady`].

@@ -111,7 +111,7 @@ impl World {
             epoch: None,
             log_start,
             is_at_end: next == end,
-            lost_records: 0,
+            ..ScanResult::default()
         }
     }
 

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use std::ops::Range;
 use thalweg_cluster_logs::decode::weight;
 use thalweg_cluster_logs::logs::PartitionRef;
-use thalweg_core::batch::{BatchBuilder, BatchError, BatchRef, HEADER_LEN, Header, ProducerStamp};
+use thalweg_core::batch::{
+    BatchBuilder, BatchError, BatchRef, HEADER_LEN, Header, ProducerStamp, RecordView,
+};
 use thalweg_core::compression::Compression;
 use thalweg_core::{ErrorCode, Offset, Timestamp};
 use thalweg_proto::internal::v1::QueuedPartition;
@@ -20,29 +22,28 @@ pub fn unreadable(error: BatchError) -> ApiError {
     ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
 }
 
-/// Calls `visit` for each run of consecutive records in a batch, with its offsets, its timestamp and, if
-/// `with_keys`, its key. The batch is decoded only for the keys, or if compaction has left gaps in it.
+/// Calls `visit` for each run of consecutive records in a batch, with its offsets, its timestamp and, if the
+/// batch is decoded, its one record. That happens with `must_decode`, or if the batch has gaps.
 pub fn for_each_run(
     batch: &BatchRef<'_>,
-    with_keys: bool,
+    must_decode: bool,
     scratch: &mut Vec<u8>,
     max_inflated_bytes: usize,
-    mut visit: impl FnMut(Range<Offset>, Timestamp, Option<&[u8]>),
+    mut visit: impl FnMut(Range<Offset>, Timestamp, Option<&RecordView<'_>>),
 ) -> Result<(), BatchError> {
     let header = &batch.header;
     if header.attributes.is_control() || header.record_count == 0 {
         return Ok(());
     }
     let has_gaps = header.record_count - 1 != header.last_offset_delta;
-    if !with_keys && !has_gaps {
+    if !must_decode && !has_gaps {
         visit(header.base_offset..header.next_offset(), header.max_timestamp, None);
         return Ok(());
     }
     batch.walk_with_permit(scratch, max_inflated_bytes, |records| {
         for record in records {
             let record = record?;
-            let key = if with_keys { record.key } else { None };
-            visit(record.offset..record.offset.advance(1), record.timestamp, key);
+            visit(record.offset..record.offset.advance(1), record.timestamp, Some(&record));
         }
         Ok(())
     })

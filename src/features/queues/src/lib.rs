@@ -16,6 +16,7 @@ mod batches;
 mod cache;
 mod calls;
 mod check;
+mod copy;
 mod dead_calls;
 mod dead_letters;
 mod deliver;

@@ -2,6 +2,7 @@
 
 use crate::Queues;
 use crate::batches::{for_each_run, partition_ref, unreadable};
+use crate::copy::Origin;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::logs::{
@@ -82,12 +83,15 @@ impl Queues {
             log_start_offset: self.logs.local_log_start(&partition).unwrap_or(Offset::ZERO).get(),
             is_at_end: request.max_records > 0 && batches.is_none(),
             lost_records: 0,
+            replaced_offsets: Vec::new(),
         };
         if request.max_records > 0
             && let Some(batches) = batches
         {
             let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
-            list_records(&mut response, &batches, request, max_inflated_bytes).map_err(unreadable)?;
+            let skips_other_copies = !request.group_id.is_empty() && !self.is_compacted(&partition);
+            list_records(&mut response, &batches, request, skips_other_copies, max_inflated_bytes)
+                .map_err(unreadable)?;
             for gap in batches.lost.iter().filter(|gap| gap.next_offset <= response.next_offset) {
                 response.lost_records += (gap.next_offset - gap.first_offset.max(from.get())).max(0);
                 tracing::warn!(
@@ -108,6 +112,12 @@ impl Queues {
         while self.logs.local_log_start(partition) == start {
             tokio::time::sleep(DELETION_CHECK_INTERVAL).await;
         }
+    }
+
+    /// Whether a copy replaces its original by compaction. A queue that is behind then gets only the copy.
+    fn is_compacted(&self, partition: &PartitionRef) -> bool {
+        let image = self.context.metadata.image();
+        image.topic(&partition.topic).is_some_and(|topic| topic.config.cleanup_policy.compact)
     }
 
     /// Whether the object store has the record at this offset.
@@ -164,11 +174,13 @@ fn move_into_range(error: ApiError) -> Result<ScanResponse, ApiError> {
     })
 }
 
-/// Adds the records of the batches to the response, and advances its position past them.
+/// Adds the records of the batches to the response, and advances its position past them. With
+/// `skips_other_copies`, it leaves out what the redrives of other queues have written.
 fn list_records(
     response: &mut ScanResponse,
     batches: &ReadBatches,
     request: &ScanRequest,
+    skips_other_copies: bool,
     max_inflated_bytes: usize,
 ) -> Result<(), BatchError> {
     let from = Offset(response.next_offset);
@@ -178,13 +190,22 @@ fn list_records(
         let batch = batch?;
         let record_bytes = (batch.bytes.len() / batch.header.record_count.max(1) as usize) as u32;
         let mut is_truncated = false;
-        for_each_run(&batch, request.with_keys, &mut scratch, max_inflated_bytes, |run, time, key| {
+        let must_decode = request.with_keys || Origin::may_be_in(&batch.header);
+        for_each_run(&batch, must_decode, &mut scratch, max_inflated_bytes, |run, time, record| {
             let start = run.start.max(from);
             let end = run.end.min(start.advance(records_left));
             is_truncated |= end < run.end;
             if end <= start {
                 return;
             }
+            match record.and_then(Origin::of) {
+                Some(origin) if origin.queue == request.group_id => {
+                    response.replaced_offsets.extend(origin.replaces)
+                }
+                Some(_) if skips_other_copies => return,
+                _ => {}
+            }
+            let key = if request.with_keys { record.and_then(|record| record.key) } else { None };
             let count = end.get() - start.get();
             let records = ScannedRecords {
                 offset: start.get(),

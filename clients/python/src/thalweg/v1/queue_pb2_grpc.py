@@ -166,7 +166,7 @@ class QueueServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RedriveDeadLetters(self, request, context):
-        """Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+        """Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
         them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
         only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
         Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).

@@ -1,6 +1,6 @@
 //! Dead records: lists, retries and discards them, and decides which letters a redrive writes (ADR 57).
 
-use super::{Context, Entry, records_of};
+use super::{Context, Entry};
 use crate::shard::{ClientOfCall, ImageTopics, Shard, wire};
 use std::ops::Range;
 use std::time::Duration;
@@ -123,8 +123,7 @@ impl Shard {
         let image = cx.topics.image();
         check_level(image)?;
         let at = letter_partition(request.partition.as_ref())?;
-        let mut changes = Vec::new();
-        let reply = self.in_queue(cx, |entry, time| {
+        self.in_queue(cx, |entry, time| {
             check_dead_letter_topic(&entry.queue, request)?;
             let redrive_id = request.redrive_id;
             if entry.redrive.is_some_and(|turn| turn.redrive_id != redrive_id && time.steady < turn.until) {
@@ -132,16 +131,13 @@ impl Shard {
             }
             entry.redrive = Some(RedriveTurn { redrive_id, until: time.steady + TURN_DURATION });
             entry.must_write = true;
-            changes = entry.queue.take_changes(time);
-            let interrupted = claimed_records(&mut entry.queue, &request.letters, image, time);
+            let interrupted = claimed_records(&entry.queue, &request.letters, image);
             let mut reply = LettersReply::default();
             for letter in &request.letters {
                 reply.push_states(claim(&mut entry.queue, at, letter, image));
             }
             Ok(QueueReply { dead: Some(interrupted), ..reply_with(reply) })
-        });
-        self.queues.deletions.extend(records_of(cx.id, changes));
-        reply
+        })
     }
 
     /// It needs no turn, because the letters may have been claimed at a former owner of the shard.
@@ -166,16 +162,15 @@ impl Shard {
     }
 }
 
-/// The claimed records of these letters. The queue's changes must have been taken.
+/// The claimed records of these letters.
 fn claimed_records(
-    queue: &mut Queue,
+    queue: &Queue,
     letters: &[DeadLetter],
     image: &MetadataImage,
-    time: Time,
 ) -> v1::ListDeadRecordsResponse {
     let mut claimed = v1::ListDeadRecordsResponse::default();
     for record in letters.iter().filter_map(|letter| record_of(letter, image)) {
-        if is_claimed(queue, record, time) {
+        if queue.is_claimed(record) {
             claimed.ranges.push(v1::DeadRecords {
                 topic: queue.name_of(record.at).map(ToString::to_string).unwrap_or_default(),
                 partition: record.at.partition.get(),
@@ -186,17 +181,6 @@ fn claimed_records(
         }
     }
     claimed
-}
-
-/// A record is claimed if the end of its claim is a change. Leaves the queue as it was.
-fn is_claimed(queue: &mut Queue, record: Place, time: Time) -> bool {
-    queue.unclaim(record);
-    let has_changed = !queue.take_changes(time).is_empty();
-    if has_changed {
-        queue.claim(record);
-        queue.take_changes(time);
-    }
-    has_changed
 }
 
 /// Returns the state of a letter in the partition `at`, and claims its record if that is dead.

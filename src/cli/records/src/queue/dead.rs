@@ -276,7 +276,7 @@ fn explain(total: &proto::RedriveDeadLettersResponse) {
         (total.uncopied, "warning: dead records that are not sent back because they have no letter yet"),
         (total.unverified, "note: letters that were sent back although the queue does not know them as dead"),
         (total.skipped, "note: letters that were left out because their records are no longer dead"),
-        (total.records, "note: copies that all other queues and groups of their topics get too"),
+        (total.records, "note: copies that consumer groups read too, and in compacted topics other queues"),
     ] {
         if count > 0 {
             eprintln!("{text}: {count}");

@@ -157,3 +157,15 @@ fn after_an_upgrade_only_the_letters_of_deleted_records_are_unknown() {
     world.reload();
     assert_eq!(world.fates(0..3), [Fate::Unknown, Fate::Ended, Fate::Dead]);
 }
+
+#[test]
+fn a_scan_ends_a_claimed_record_when_it_finds_its_copy() {
+    let mut world = World::with_letters(2, REDRIVE_LEVEL);
+    world.queue.claim(record(0));
+    let order = world.waiting_scan.take().unwrap();
+    let result = ScanResult { replaced: vec![0, 1], ..world.scan(&order) };
+    world.queue.scanned(&order, Ok(result), world.now);
+    world.reload();
+    assert_eq!(world.fates(0..2), [Fate::Ended, Fate::Dead]);
+    assert!(!world.queue.is_claimed(record(0)));
+}

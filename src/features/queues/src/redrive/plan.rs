@@ -1,5 +1,6 @@
 //! [`Plan`]: decides what happens to each letter of one call, and collects the results.
 
+use crate::copy::MESSAGE_ID_PREFIX;
 use crate::letter::{Author, Letter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,9 +11,6 @@ use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::internal::v1::{DeadLetter, FinishedLetters, LetterState, QueuedPartition};
 use thalweg_proto::v1::{RedriveDeadLettersRequest, RedriveDeadLettersResponse};
 use thalweg_proto::{ApiError, v1};
-
-/// The start of the message ids of copies.
-pub const MESSAGE_ID_PREFIX: &str = "redrive-";
 
 /// A letter to write to its topic.
 pub struct Outgoing {

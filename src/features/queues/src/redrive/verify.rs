@@ -51,7 +51,7 @@ impl Findings {
         if copy.was_claimed && !self.missing_ids.contains(copy.message_id.as_bytes()) {
             return Verdict::Written;
         }
-        if let Some(key) = copy.letter.record.key.as_ref().filter(|_| is_compacted) {
+        if is_compacted && let Some(key) = &copy.letter.record.key {
             return match self.newest.get(key).copied().flatten() {
                 Some(newest) if newest > offset => Verdict::Superseded,
                 Some(newest) if newest == offset && self.complete_from.is_some() => Verdict::Needed,
@@ -171,7 +171,8 @@ impl Redrive {
         Ok(needed)
     }
 
-    /// Whether the topic's deduplication covers all copies of a letter.
+    /// Whether the topic's deduplication covers all copies of a letter that still exist. A deleted one has not
+    /// run: the queue would have ended the dead record before.
     fn is_in_window(&self, letter: &Letter, topic: &TopicImage) -> bool {
         let age = self.queues.context.clock.now().as_millis().saturating_sub(letter.record.timestamp_ms());
         age.max(0) < topic.config.dedup_window_ms

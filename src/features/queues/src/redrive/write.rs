@@ -1,24 +1,21 @@
 //! Writes the copies of letters to the partitions of their records.
 
 use super::Redrive;
-use super::plan::{MESSAGE_ID_PREFIX, Outgoing, Plan};
+use super::plan::{Outgoing, Plan};
 use crate::batches::batch_of;
+use crate::copy::Origin;
 use crate::letter::{Letter, remove_instructions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
 use thalweg_core::compression::Compression;
-use thalweg_core::message_id::{ID_HEADER, STORED_ID_HEADER};
 use thalweg_core::metadata::TopicImage;
 use thalweg_core::partitioner::partition_for_key;
 use thalweg_core::{ErrorCode, PartitionId, Retriable};
 use thalweg_partition::errors::unknown_topic;
 use thalweg_partition::topic_settings::TopicSettings;
-use thalweg_proto::{ApiError, v1};
+use thalweg_proto::ApiError;
 use tokio::time::Instant;
-
-/// The header in which a copy keeps the message id that its producer has chosen.
-const ORIGINAL_ID_HEADER: &str = "thalweg-original-id";
 
 impl Redrive {
     /// Writes copies, and notes each result in the plan. Stops at an error that a retry can cure, because
@@ -39,7 +36,9 @@ impl Redrive {
                 continue;
             };
             remove_instructions(&mut copy.letter.record, &topic.config);
-            set_message_id(&mut copy.letter.record, &copy.message_id);
+            let replaces = if copy.is_verified { copy.letter.offset } else { None };
+            let origin = Origin { queue: &self.request.group_id, replaces };
+            origin.mark(&mut copy.letter.record, &copy.message_id);
             let index = target_partition(&copy.letter, topic);
             let (_, of_partition) = targets.entry((&topic.name, index)).or_insert((topic, Vec::new()));
             of_partition.push(copy);
@@ -106,15 +105,6 @@ impl Redrive {
         self.caller.access.charge_write_quota(bytes);
         Ok(())
     }
-}
-
-fn set_message_id(copy: &mut v1::Record, id: &str) {
-    for header in &mut copy.headers {
-        if header.key == STORED_ID_HEADER && !header.value().starts_with(MESSAGE_ID_PREFIX.as_bytes()) {
-            header.key = ORIGINAL_ID_HEADER.to_owned();
-        }
-    }
-    copy.headers.push(v1::Header::new(ID_HEADER.as_bytes(), Some(id.to_owned().into())));
 }
 
 /// Keeps clients from repeating a write whose outcome is not known, if the topic would store it twice.

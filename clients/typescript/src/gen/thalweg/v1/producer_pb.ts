@@ -382,7 +382,7 @@ export type Repeat = Message<"thalweg.v1.Repeat"> & {
   index: number;
 
   /**
-   * The offset of the first record with this id.
+   * The offset of the first record with this id. For a delayed record: -1, or an offset that stays empty.
    *
    * @generated from field: int64 offset = 2;
    */

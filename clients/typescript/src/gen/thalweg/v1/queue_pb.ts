@@ -906,8 +906,9 @@ export type QueuePartition = Message<"thalweg.v1.QueuePartition"> & {
   retriedTotal?: bigint | undefined;
 
   /**
-   * How many records were deleted from the log before they were accepted or dead. Behind `scanned_offset`, each
-   * offset that retention or a trim deletes counts, and none that compaction deletes.
+   * How many records were deleted from the log before they were accepted, discarded, or dead with a dead-letter
+   * topic. Behind `scanned_offset`, each offset that retention or a trim deletes counts, and none that compaction
+   * deletes.
    *
    * @generated from field: optional int64 expired_total = 16;
    */
@@ -1168,7 +1169,8 @@ export type RedriveDeadLettersRequest = Message<"thalweg.v1.RedriveDeadLettersRe
 
   /**
    * Also write letters whose records the queue does not remember, for example because the queue or the topic was
-   * created again. Their jobs may be done already.
+   * created again. Their jobs may be done already. The same holds for letters that an interrupted redrive may have
+   * written, or whose keys may have newer values in a compacted topic.
    *
    * @generated from field: bool include_unknown = 5;
    */
@@ -1315,7 +1317,7 @@ export type RefusedLetter = Message<"thalweg.v1.RefusedLetter"> & {
   error?: Error | undefined;
 
   /**
-   * Whether the letter itself is of no use: it lacks parts of its record, or names no topic of the queue.
+   * Whether this is only a warning: the letter lacks parts of its record, or the queue knows no dead record for it.
    *
    * @generated from field: bool is_unusable = 4;
    */
@@ -1630,7 +1632,7 @@ export const QueueService: GenService<{
     output: typeof RetryDeadRecordsResponseSchema;
   },
   /**
-   * Writes the letters in a queue's dead-letter topic to their topics and partitions again, where all groups read
+   * Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
    * them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
    * only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
    * Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).

@@ -85,7 +85,9 @@ impl Progress {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let described = self.describe().await;
             let problem = self.problem(&described);
-            if let Some(text) = problem.as_ref().filter(|_| problem != last_problem) {
+            if problem != last_problem
+                && let Some(text) = &problem
+            {
                 eprintln!("warning: {text}");
             }
             last_problem = problem;
