@@ -35,6 +35,7 @@ impl internal::ScanRequest {
             is_read_committed: order.is_read_committed,
             with_keys: order.with_keys,
             group_id: group_id.to_owned(),
+            known_from: order.known_from,
             max_records: order.max_records,
             max_wait_ms: wait.as_millis().try_into().unwrap_or(u32::MAX),
         }

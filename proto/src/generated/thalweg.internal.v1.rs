@@ -2145,6 +2145,9 @@ pub struct ScanRequest {
     /// The queue's id. Without it, the answer also has the copies that redrives have written for other queues.
     #[prost(string, tag = "9")]
     pub group_id: ::prost::alloc::string::String,
+    /// The offset from which the queue knows all records. It gets the copies of earlier ones. Absent: `offset`.
+    #[prost(int64, optional, tag = "10")]
+    pub known_from: ::core::option::Option<i64>,
     /// Where to begin.
     #[prost(oneof = "scan_request::From", tags = "2, 3")]
     pub from: ::core::option::Option<scan_request::From>,

@@ -64,6 +64,7 @@ fn a_redrive_sends_each_dead_job_once() {
         scope.spawn(|| the_position_of_an_older_version_counts(&dev));
         scope.spawn(|| letters_of_a_former_queue_need_consent(&dev));
         scope.spawn(|| a_letter_without_a_topic_id_ends_only_its_own_job(&dev));
+        scope.spawn(|| queues_that_never_had_a_job_get_its_copies(&dev));
         scope.spawn(|| other_queues_do_not_run_a_job_again(&dev));
         scope.spawn(|| a_key_keeps_its_order_when_the_dead_letter_topic_grows(&dev));
         scope.spawn(|| a_copy_replaces_no_newer_value(&dev));
@@ -181,9 +182,25 @@ fn other_queues_do_not_run_a_job_again(dev: &Dev) {
     assert_eq!(case.work(), "retried\nredriven\n");
 
     let export = case.run("consume @ --from-beginning --until-end -o json");
-    let copy = export.lines().find(|line| line.contains("thalweg-redrive-offset")).unwrap();
+    let copy = export.lines().find(|line| line.contains("thalweg-redrive-record")).unwrap();
     case.cli("produce @ --input json").input(copy).run().ok();
     assert_eq!(case.run(other), "redriven\n", "the headers of a copy do not hide a new job");
+}
+
+fn queues_that_never_had_a_job_get_its_copies(dev: &Dev) {
+    let case = Case { dev, name: "unseen" };
+    case.run("topic create @ --partitions 1");
+    case.run("topic create @-failed --partitions 1");
+    case.run("queue configure @ --dead-letter-topic @-failed");
+    case.cli("produce @").input("job\n").run().ok();
+    for _ in 0..2 {
+        case.reject_all();
+        case.run(REDRIVE);
+    }
+    // The second letter has the headers and the offset of the first copy.
+    assert_eq!(case.run("queue work @-letters @-failed --until-end"), "job\njob\n");
+    case.run("topic trim @ --offset 1 --force");
+    assert_eq!(case.run("queue work @-new @ --until-end"), "job\n");
 }
 
 fn a_key_keeps_its_order_when_the_dead_letter_topic_grows(dev: &Dev) {

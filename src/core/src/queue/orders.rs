@@ -2,6 +2,7 @@
 //! dead records.
 
 use super::dead::Place;
+use super::marks::Mark;
 use super::partition::{DeadRange, Event, Partition, Step};
 use super::runs::{Counts, DeliveryMode, Run, State};
 use super::settings::Start;
@@ -58,6 +59,8 @@ pub struct ScanOrder {
     pub version: u64,
     /// Where to begin.
     pub from: ScanFrom,
+    /// The offset from which the queue knows all records, unless this is its first scan.
+    pub known_from: Option<i64>,
     /// Whether records of open and aborted transactions are left out.
     pub is_read_committed: bool,
     /// Whether the keys are needed.
@@ -331,6 +334,7 @@ impl Partition {
             topic: topic.clone(),
             version: self.progress.version,
             from,
+            known_from: step.marks.floor((Mark::Open, step.at)),
             is_read_committed: step.settings.is_read_committed,
             with_keys: step.settings.is_ordered,
             max_records,

@@ -1,7 +1,10 @@
 //! The headers by which queues recognise the copies that a redrive writes (ADR 57).
 
+use thalweg_core::PartitionId;
 use thalweg_core::batch::{BatchHeader, RecordView};
+use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::message_id::{self, ID_HEADER, STORED_ID_HEADER};
+use thalweg_core::queue::Place;
 use thalweg_proto::v1;
 
 /// The start of the message ids of copies.
@@ -10,16 +13,20 @@ pub const MESSAGE_ID_PREFIX: &str = "redrive-";
 const ORIGINAL_ID_HEADER: &str = "thalweg-original-id";
 /// The header with the queue for which a copy was written.
 const QUEUE_HEADER: &str = "thalweg-redrive-group";
-/// The header with the offset of the dead record that a copy replaces.
-const OFFSET_HEADER: &str = "thalweg-redrive-offset";
+/// The header with the dead record that a copy replaces: `TOPIC_ID:PARTITION:OFFSET`.
+const RECORD_HEADER: &str = "thalweg-redrive-record";
+/// The header of a copy in a compacted topic.
+const COMPACTED_HEADER: &str = "thalweg-redrive-compacted";
 
-/// Why a copy was written.
+/// The dead job that a copy replaces.
 #[derive(Debug, Clone, Copy)]
 pub struct Origin<'a> {
-    /// The queue whose job it is.
+    /// The job's queue.
     pub queue: &'a str,
-    /// The offset of the dead record in the same partition, if the queue has confirmed it.
-    pub replaces: Option<i64>,
+    /// The job's record, in the partition of the copy.
+    pub record: Place,
+    /// Whether the topic was compacted at the redrive, so that the copy may have removed that record.
+    pub is_compacted: bool,
 }
 
 impl<'a> Origin<'a> {
@@ -28,30 +35,45 @@ impl<'a> Origin<'a> {
         !batch.producer_id.is_some()
     }
 
-    /// The origin of a stored copy. `None` for other records, also if a program has given them the headers of
-    /// a copy: a stored message id counts only at its own offset.
-    pub fn of(record: &RecordView<'a>) -> Option<Origin<'a>> {
+    /// The origin of a copy in the partition `at`. `None` for other records. Dead letters and forwarded records
+    /// can have the headers of a copy, so these count only in their own partition, and at their own offset.
+    pub fn of(stored: &RecordView<'a>, at: TopicIdPartition) -> Option<Origin<'a>> {
         let text = |name: &str| {
-            let header = record.headers.iter().find(|header| header.key == name.as_bytes())?;
+            let header = stored.headers.iter().find(|header| header.key == name.as_bytes())?;
             str::from_utf8(header.value?).ok()
         };
         let queue = text(QUEUE_HEADER)?;
-        let (id, _) = message_id::stored(record)?;
-        let replaces = text(OFFSET_HEADER).and_then(|offset| offset.parse().ok());
-        id.starts_with(MESSAGE_ID_PREFIX.as_bytes()).then_some(Origin { queue, replaces })
+        let record = parse_place(text(RECORD_HEADER)?)?;
+        let (id, _) = message_id::stored(stored)?;
+        let is_copy = record.at == at && id.starts_with(MESSAGE_ID_PREFIX.as_bytes());
+        is_copy.then_some(Origin { queue, record, is_compacted: text(COMPACTED_HEADER).is_some() })
     }
+}
 
-    /// Gives a copy its headers and its message id, in place of those of an earlier redrive.
-    pub fn mark(self, copy: &mut v1::Record, id: &str) {
-        copy.headers.retain(|header| header.key != QUEUE_HEADER && header.key != OFFSET_HEADER);
-        for header in &mut copy.headers {
-            if header.key == STORED_ID_HEADER && !header.value().starts_with(MESSAGE_ID_PREFIX.as_bytes()) {
-                header.key = ORIGINAL_ID_HEADER.to_owned();
-            }
+/// Gives a copy its message id and its origin, in place of those of an earlier redrive. A copy without an origin
+/// is a new job for all queues.
+pub fn mark(copy: &mut v1::Record, id: &str, origin: Option<Origin<'_>>) {
+    copy.headers
+        .retain(|header| ![QUEUE_HEADER, RECORD_HEADER, COMPACTED_HEADER].contains(&header.key.as_str()));
+    for header in &mut copy.headers {
+        if header.key == STORED_ID_HEADER && !header.value().starts_with(MESSAGE_ID_PREFIX.as_bytes()) {
+            header.key = ORIGINAL_ID_HEADER.to_owned();
         }
-        let header = |name: &str, value: String| v1::Header::new(name.as_bytes(), Some(value.into()));
-        copy.headers.push(header(QUEUE_HEADER, self.queue.to_owned()));
-        copy.headers.extend(self.replaces.map(|offset| header(OFFSET_HEADER, offset.to_string())));
-        copy.headers.push(header(ID_HEADER, id.to_owned()));
     }
+    let header = |name: &str, value: String| v1::Header::new(name.as_bytes(), Some(value.into()));
+    if let Some(Origin { queue, record: Place { at, offset }, is_compacted }) = origin {
+        copy.headers.push(header(QUEUE_HEADER, queue.to_owned()));
+        copy.headers.push(header(RECORD_HEADER, format!("{}:{}:{offset}", at.topic, at.partition.get())));
+        if is_compacted {
+            copy.headers.push(header(COMPACTED_HEADER, "true".to_owned()));
+        }
+    }
+    copy.headers.push(header(ID_HEADER, id.to_owned()));
+}
+
+fn parse_place(text: &str) -> Option<Place> {
+    let (topic, rest) = text.split_once(':')?;
+    let (index, offset) = rest.split_once(':')?;
+    let at = TopicIdPartition { topic: topic.parse().ok()?, partition: PartitionId(index.parse().ok()?) };
+    Some(Place { at, offset: offset.parse().ok()? })
 }

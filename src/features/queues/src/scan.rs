@@ -10,6 +10,7 @@ use thalweg_cluster_logs::logs::{
     ReadSource,
 };
 use thalweg_core::batch::{BatchError, BatchIter};
+use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::partitioner::murmur2;
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::errors;
@@ -28,6 +29,22 @@ const MAX_UPLOADED_READ_BYTES: u32 = 512 << 10;
 const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Neighbouring records are reported together if their timestamps differ by less than this.
 const SAME_TIME_MS: u64 = 1_000;
+
+/// What a scan needs to know to handle the copies that redrives have written.
+#[derive(Debug, Clone, Copy)]
+struct CopyRules {
+    at: TopicIdPartition,
+    /// The queue has scanned the records from this offset on.
+    known_from: i64,
+    is_compacted: bool,
+}
+
+impl CopyRules {
+    /// Whether the queue has had the original of a copy. Compaction can remove that before its scan.
+    fn has_had(&self, origin: &Origin<'_>) -> bool {
+        origin.record.offset >= self.known_from && !self.is_compacted && !origin.is_compacted
+    }
+}
 
 impl Queues {
     /// Serves Scan: lists the records from an offset on, or finds the offset for a timestamp.
@@ -89,9 +106,8 @@ impl Queues {
             && let Some(batches) = batches
         {
             let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
-            let skips_other_copies = !request.group_id.is_empty() && !self.is_compacted(&partition);
-            list_records(&mut response, &batches, request, skips_other_copies, max_inflated_bytes)
-                .map_err(unreadable)?;
+            let copies = self.copy_rules(&partition, from, request);
+            list_records(&mut response, &batches, request, copies, max_inflated_bytes).map_err(unreadable)?;
             for gap in batches.lost.iter().filter(|gap| gap.next_offset <= response.next_offset) {
                 response.lost_records += (gap.next_offset - gap.first_offset.max(from.get())).max(0);
                 tracing::warn!(
@@ -114,10 +130,18 @@ impl Queues {
         }
     }
 
-    /// Whether a copy replaces its original by compaction. A queue that is behind then gets only the copy.
-    fn is_compacted(&self, partition: &PartitionRef) -> bool {
+    /// `None` if the coordinator is too old to name its queue. Copies are then ordinary records.
+    fn copy_rules(&self, partition: &PartitionRef, from: Offset, request: &ScanRequest) -> Option<CopyRules> {
+        if request.group_id.is_empty() {
+            return None;
+        }
         let image = self.context.metadata.image();
-        image.topic(&partition.topic).is_some_and(|topic| topic.config.cleanup_policy.compact)
+        let topic = image.topic(&partition.topic)?;
+        Some(CopyRules {
+            at: TopicIdPartition { topic: topic.id, partition: partition.index },
+            known_from: request.known_from.unwrap_or(from.get()),
+            is_compacted: topic.config.cleanup_policy.compact,
+        })
     }
 
     /// Whether the object store has the record at this offset.
@@ -174,13 +198,12 @@ fn move_into_range(error: ApiError) -> Result<ScanResponse, ApiError> {
     })
 }
 
-/// Adds the records of the batches to the response, and advances its position past them. With
-/// `skips_other_copies`, it leaves out what the redrives of other queues have written.
+/// Adds the records of the batches to the response, and advances its position past them.
 fn list_records(
     response: &mut ScanResponse,
     batches: &ReadBatches,
     request: &ScanRequest,
-    skips_other_copies: bool,
+    copies: Option<CopyRules>,
     max_inflated_bytes: usize,
 ) -> Result<(), BatchError> {
     let from = Offset(response.next_offset);
@@ -198,12 +221,14 @@ fn list_records(
             if end <= start {
                 return;
             }
-            match record.and_then(Origin::of) {
-                Some(origin) if origin.queue == request.group_id => {
-                    response.replaced_offsets.extend(origin.replaces)
+            if let Some(rules) = copies
+                && let Some(origin) = record.and_then(|record| Origin::of(record, rules.at))
+            {
+                if origin.queue == request.group_id {
+                    response.replaced_offsets.push(origin.record.offset);
+                } else if rules.has_had(&origin) {
+                    return;
                 }
-                Some(_) if skips_other_copies => return,
-                _ => {}
             }
             let key = if request.with_keys { record.and_then(|record| record.key) } else { None };
             let count = end.get() - start.get();

@@ -3,14 +3,16 @@
 use super::Redrive;
 use super::plan::{Outgoing, Plan};
 use crate::batches::batch_of;
-use crate::copy::Origin;
+use crate::copy::{Origin, mark};
 use crate::letter::{Letter, remove_instructions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
 use thalweg_core::compression::Compression;
+use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::metadata::TopicImage;
 use thalweg_core::partitioner::partition_for_key;
+use thalweg_core::queue::Place;
 use thalweg_core::{ErrorCode, PartitionId, Retriable};
 use thalweg_partition::errors::unknown_topic;
 use thalweg_partition::topic_settings::TopicSettings;
@@ -36,10 +38,9 @@ impl Redrive {
                 continue;
             };
             remove_instructions(&mut copy.letter.record, &topic.config);
-            let replaces = if copy.is_verified { copy.letter.offset } else { None };
-            let origin = Origin { queue: &self.request.group_id, replaces };
-            origin.mark(&mut copy.letter.record, &copy.message_id);
             let index = target_partition(&copy.letter, topic);
+            let origin = self.origin_of(&copy, topic, index);
+            mark(&mut copy.letter.record, &copy.message_id, origin);
             let (_, of_partition) = targets.entry((&topic.name, index)).or_insert((topic, Vec::new()));
             of_partition.push(copy);
         }
@@ -50,6 +51,14 @@ impl Redrive {
             }
         }
         Ok(())
+    }
+
+    /// The dead job that a copy replaces, if the queue has confirmed it.
+    fn origin_of(&self, copy: &Outgoing, topic: &TopicImage, partition: PartitionId) -> Option<Origin<'_>> {
+        let record =
+            Place { at: TopicIdPartition { topic: topic.id, partition }, offset: copy.letter.offset? };
+        let is_compacted = topic.config.cleanup_policy.compact;
+        copy.is_verified.then_some(Origin { queue: &self.request.group_id, record, is_compacted })
     }
 
     /// Writes copies to one partition, in order. Halves a batch that is refused, to find the copies at fault.
