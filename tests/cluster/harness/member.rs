@@ -3,7 +3,7 @@
 use super::cli::program_in;
 use super::running_command::read_lines;
 use base64::Engine;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -104,8 +104,7 @@ impl Member {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal)
-            .expect("the process is there until it is waited for");
+        super::signals::send(&self.child, signal);
     }
 
     /// Kills the process with SIGKILL.

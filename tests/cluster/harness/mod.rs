@@ -21,6 +21,7 @@ mod ports;
 mod random;
 mod running_command;
 mod server;
+mod signals;
 mod small_disk;
 mod store_proxy;
 mod transactional;

@@ -4,7 +4,7 @@ use super::{eventually, free_ports, from_workspace};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ring::hmac;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::json;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -136,7 +136,7 @@ impl Store {
 
     /// Sends a signal to the server.
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(self.server.as_ref().expect("the store has a server")), signal).unwrap();
+        super::signals::send(self.server.as_ref().expect("the store has a server"), signal);
     }
 
     /// The files of a folder's objects with this extension, in order.

@@ -1,7 +1,7 @@
 //! A command that runs while the test sends and reads lines.
 
 use super::cli::{program, program_in};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver};
@@ -116,8 +116,7 @@ impl RunningCommand {
 
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal)
-            .expect("the process is there until it is waited for");
+        super::signals::send(&self.child, signal);
     }
 
     /// Waits for the end of the command.

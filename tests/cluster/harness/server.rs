@@ -3,7 +3,7 @@
 
 use super::cli::{Cli, program_in};
 use super::running_command::read_lines;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::Signal;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
@@ -150,16 +150,12 @@ impl Server {
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
         let running = self.running.as_ref().unwrap_or_else(|| panic!("{} does not run", self.name));
-        kill_process(Pid::from_child(&running.child), signal).unwrap();
+        super::signals::send(&running.child, signal);
     }
 
     /// Freezes the process with SIGSTOP. Its connections stay open.
     pub fn freeze(&self) {
         self.signal(Signal::STOP);
-        // Its threads go on for a moment after the signal.
-        let pid = Pid::from_child(&self.running.as_ref().unwrap().child);
-        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(pid), options).unwrap();
     }
 
     /// Continues a frozen process.
