@@ -143,7 +143,7 @@ async fn no_header_is_ignored_silently(web: &Web) {
     for (query, header) in [("", "thalweg-delay: 1h"), ("delay=1h&header=thalweg-delay-id:a", "accept: */*")]
     {
         let response = web.call(&format!("POST /topics/headers/records?{query}"), &[header], "").await;
-        assert!(response.json()["warnings"][0].as_str().unwrap().contains("has no effect"));
+        assert!(response.json()["warning"].as_str().unwrap().contains("has no effect"));
     }
 }
 
