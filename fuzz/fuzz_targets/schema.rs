@@ -14,7 +14,9 @@ fuzz_target!(|text: &str| {
         if let Some(descriptor) = parsed.descriptor() {
             let _ = Parsed::new(format, &descriptor, &[]);
         }
-        if let Ok(other) = Parsed::new(format, second, &[Referenced { name: "first", text: first }]) {
+        if let Ok(other) =
+            Parsed::new(format, second, &[Referenced { name: "first", text: first, ..Default::default() }])
+        {
             let _ = (parsed.problems_reading(&other), other.problems_reading(&parsed));
         }
     }

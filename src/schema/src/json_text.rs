@@ -7,6 +7,14 @@ use thalweg_proto::ApiError;
 /// Parses JSON that may have comments. Also returns the text without comments and white space. Its numbers stay as
 /// they were written.
 pub(crate) fn parse(text: &str) -> Result<(Value, String), ApiError> {
+    match parse_lines(text) {
+        // Its lines, and so its comments, may end with a carriage return alone.
+        Err(_) if text.contains('\r') => parse_lines(&text.replace("\r\n", "\n").replace('\r', "\n")),
+        parsed => parsed,
+    }
+}
+
+fn parse_lines(text: &str) -> Result<(Value, String), ApiError> {
     // Comments become spaces in `spaced`, so that an error names the right line.
     let (mut spaced, mut compact, mut rest) = (String::new(), String::new(), text);
     while let Some(first) = rest.chars().next() {

@@ -3,15 +3,19 @@
 use crate::compare::{Budget, Problems};
 use crate::{avro, json, protobuf};
 use thalweg_proto::ApiError;
-use thalweg_proto::v1::SchemaFormat;
+use thalweg_proto::v1::{SchemaFormat, SchemaReference};
 
 /// A schema that another one uses.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Referenced<'a> {
     /// The name by which it is used.
     pub name: &'a str,
     /// Its text.
     pub text: &'a str,
+    /// Its subject and version.
+    pub version: (&'a str, i32),
+    /// Its own references. In JSON Schema, two schemas can use the same name for different ones.
+    pub references: &'a [SchemaReference],
 }
 
 /// The forms in which a schema is stored and recognised.
@@ -27,12 +31,16 @@ pub(crate) struct Forms {
     pub(crate) inlined: Option<String>,
     /// Whether the text was generated from code, which loses the order of the source.
     pub(crate) is_generated: bool,
+    /// Why the schema is refused as a new one. Stored and imported schemas may break such a rule.
+    pub(crate) broken_rule: Option<ApiError>,
+    /// Likely mistakes in the schema.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug)]
 enum Types {
     Avro(avro::Types),
-    Protobuf(prost_reflect::FileDescriptor),
+    Protobuf(protobuf::Linked),
     Json(json::Types),
 }
 

@@ -198,7 +198,11 @@ fn a_json_reader_must_allow_all_that_the_writer_allows() {
 #[test]
 fn json_keeps_its_numbers_and_finds_its_references() {
     let text = "{ \"$ref\": \"https://example.com/money.json#/$defs/a%20b\", /* \" */ \"const\": [1.10, 12345678901234567890123, \"a // b\"] }";
-    let referenced = [Referenced { name: "money.json", text: r#"{"$defs": {"a b": {"type": "string"}}}"# }];
+    let referenced = [Referenced {
+        name: "money.json",
+        text: r#"{"$defs": {"a b": {"type": "string"}}}"#,
+        ..Default::default()
+    }];
     let parsed = Parsed::new(Json, text, &referenced).unwrap();
     assert!(parsed.text().ends_with(r#","const":[1.10,12345678901234567890123,"a // b"]}"#));
     assert_eq!(
@@ -238,7 +242,11 @@ fn deep_and_cyclic_schemas_are_refused() {
     };
     refused(Json, &chain(&|next| format!("{{'$ref': '#/$defs/{next}'}}")), "levels");
     let long = parse(Json, &chain(&|next| format!("{{'items': {{'$ref': '#/$defs/{next}'}}}}"))).unwrap();
-    assert!(long.problems_reading(&long).unwrap_err().message.contains("too complex"));
+    assert_eq!(long.problems_reading(&long).unwrap(), [""; 0]);
+    let other = chain(&|next| format!("{{'minItems': 0, 'items': {{'$ref': '#/$defs/{next}'}}}}"));
+    assert!(
+        long.problems_reading(&parse(Json, &other).unwrap()).unwrap_err().message.contains("too complex")
+    );
 }
 
 #[test]
@@ -296,7 +304,8 @@ fn a_json_change_is_not_hidden_by_recursion_patterns_or_unevaluated_properties()
     let with_pattern = closed(", 'patternProperties': {'^a': {'maxLength': 3}}");
     check(Json, &closed(""), &with_pattern, "a: the reader's \"maxLength\"");
     check(Json, &with_pattern, &with_pattern, "");
-    let unevaluated =
-        |properties| format!("{{'properties': {{{properties}}}, 'unevaluatedProperties': false}}");
+    let unevaluated = |properties| {
+        format!("{{'allOf': [{{'properties': {{{properties}}}}}], 'unevaluatedProperties': false}}")
+    };
     check(Json, &unevaluated("'a': {}"), &unevaluated(""), "unevaluatedProperties");
 }

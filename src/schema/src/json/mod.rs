@@ -1,121 +1,71 @@
-//! JSON Schema, from draft 4 to 2020-12. A schema becomes a graph of conditions.
+//! JSON Schema, from draft 4 to 2020-12. A schema becomes a graph of conditions. The checks of compatibility and of
+//! values both use this graph, so they agree on what a schema means.
 
 mod build;
 mod compare;
 mod data;
+mod dialect;
+mod documents;
+mod formats;
+mod graph;
+mod number;
+mod pattern;
+#[cfg(test)]
+mod tests;
+mod units;
+mod validate;
+mod value;
 
 pub(crate) use compare::compare;
 pub(crate) use data::Codec;
+pub(crate) use graph::Types;
 
-use crate::json_text;
 use crate::parsed::{Forms, Referenced};
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::{invalid, json_text};
+use build::Findings;
+use documents::Documents;
+use number::Decimal;
+use std::collections::BTreeSet;
 use thalweg_proto::ApiError;
-
-/// The index of a [`Node`].
-type Id = usize;
-/// The node that allows all values.
-const ANY: Id = 0;
-/// The node that allows none.
-const NEVER: Id = 1;
-
-/// A set of kinds of values, with one bit for each.
-type Kinds = u8;
-const NULL: Kinds = 1;
-const BOOLEAN: Kinds = 2;
-const INTEGER: Kinds = 4;
-const NUMBER: Kinds = INTEGER | 8;
-const STRING: Kinds = 16;
-const ARRAY: Kinds = 32;
-const OBJECT: Kinds = 64;
-const ALL_KINDS: Kinds = 127;
-/// The values of `type`. A name comes before those of its subsets.
-const TYPES: [(&str, Kinds); 7] = [
-    ("null", NULL),
-    ("boolean", BOOLEAN),
-    ("number", NUMBER),
-    ("integer", INTEGER),
-    ("string", STRING),
-    ("array", ARRAY),
-    ("object", OBJECT),
-];
-
-/// The keywords that are limits, with the kinds to which they apply. Those that begin with `min` are lower limits.
-const LIMITS: [(&str, Kinds); 8] = [
-    ("minimum", NUMBER),
-    ("maximum", NUMBER),
-    ("minLength", STRING),
-    ("maxLength", STRING),
-    ("minItems", ARRAY),
-    ("maxItems", ARRAY),
-    ("minProperties", OBJECT),
-    ("maxProperties", OBJECT),
-];
-
-/// The conditions of a schema and of all that it uses.
-#[derive(Debug)]
-pub(crate) struct Types {
-    nodes: Vec<Node>,
-    root: Id,
-}
-
-/// A condition for a value.
-#[derive(Debug)]
-enum Node {
-    /// The keywords about the value and its parts.
-    Plain(Box<Plain>),
-    /// Each of these: `allOf`, `$ref`, or several keywords of one schema.
-    All(Vec<Id>),
-    /// One of these: `anyOf` or `oneOf`.
-    Either(Vec<Id>),
-    Not(Id),
-    /// One of these values, as normal JSON text: `enum` or `const`. With their kinds.
-    Values(BTreeSet<String>, Kinds),
-    /// Keywords that are compatible only if they stay the same: the first keyword, and each schema or value.
-    Other(&'static str, Vec<Option<Id>>, String),
-}
-
-#[derive(Debug, Default)]
-struct Plain {
-    /// `type`.
-    kinds: Option<Kinds>,
-    /// The kinds to which the other keywords apply.
-    described: Kinds,
-    /// For each of the [`LIMITS`]: its value, and whether that value itself is excluded.
-    limits: [Option<(f64, bool)>; LIMITS.len()],
-    multiple_of: Option<f64>,
-    pattern: Option<String>,
-    has_unique_items: bool,
-    first_items: Vec<Id>,
-    other_items: Id,
-    properties: BTreeMap<String, Id>,
-    pattern_properties: BTreeMap<String, Id>,
-    other_properties: Id,
-    /// The required properties, and whether each has a default.
-    required: BTreeMap<String, bool>,
-    /// For each property: those that must be there with it.
-    dependent_required: BTreeSet<(String, String)>,
-    dependent_schemas: BTreeMap<String, Id>,
-}
+use value::Json;
 
 /// The addresses of the other documents that a schema uses.
-pub(crate) fn imports(schema: &Value) -> BTreeSet<String> {
-    let (mut found, mut waiting) = (BTreeSet::new(), vec![schema]);
-    while let Some(value) = waiting.pop() {
-        let address = value["$ref"].as_str().and_then(|reference| reference.split('#').next());
-        found.extend(address.filter(|address| !address.is_empty()).map(str::to_owned));
-        waiting.extend(value.as_object().into_iter().flat_map(|all| all.values()));
-        waiting.extend(value.as_array().into_iter().flatten());
-    }
-    found
+pub(crate) fn imports(text: &str) -> Result<BTreeSet<String>, ApiError> {
+    Ok(Documents::new(&read(text)?, &[])?.unknown_addresses())
 }
 
 pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Types, Forms), ApiError> {
-    let (schema, exact) = json_text::parse(text)?;
-    let others = referenced.iter().map(|one| Ok((one.name, json_text::parse(one.text)?.0)));
-    let others = others.collect::<Result<Vec<(&str, Value)>, ApiError>>()?;
-    let types = build::build(&schema, &others)?.0;
-    let normal = json_text::sorted(schema).to_string();
-    Ok((types, Forms { stored: exact.clone(), exact, normal, inlined: None, is_generated: false }))
+    let (rounded, exact) = json_text::parse(text)?;
+    let schema = Json::of_schema(&exact).map_err(invalid)?;
+    let (types, Findings { broken_rule, warnings }) = graph_of(&schema, text.len(), referenced)?;
+    let normal = with_all_digits(&json_text::sorted(rounded).to_string(), &schema);
+    let stored = exact.clone();
+    Ok((types, Forms { stored, exact, normal, inlined: None, is_generated: false, broken_rule, warnings }))
+}
+
+fn read(text: &str) -> Result<Json, ApiError> {
+    Json::of_schema(&json_text::parse(text)?.1).map_err(invalid)
+}
+
+/// `bytes` is the size of the schema's own text.
+fn graph_of(
+    schema: &Json,
+    bytes: usize,
+    referenced: &[Referenced<'_>],
+) -> Result<(Types, Findings), ApiError> {
+    let others = referenced.iter().map(|one| Ok((*one, read(one.text)?)));
+    let others = others.collect::<Result<Vec<_>, ApiError>>()?;
+    let bytes = bytes + referenced.iter().map(|one| one.text.len()).sum::<usize>();
+    build::build(schema, &Documents::new(schema, &others)?, bytes)
+}
+
+/// Restores the numbers that were rounded in the sorted text of a schema.
+fn with_all_digits(sorted: &str, schema: &Json) -> String {
+    let exact = schema.to_string();
+    let pairs = json_text::tokens(sorted).zip(json_text::tokens(&exact));
+    String::from_iter(pairs.map(
+        |(token, exact)| {
+            if Decimal::of(token) == Decimal::of(exact) { token } else { exact }
+        },
+    ))
 }

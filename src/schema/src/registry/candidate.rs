@@ -1,5 +1,6 @@
 //! [`Candidate`]: the schema of a request, with its references and its identity.
 
+use super::rounding::rounded_json;
 use super::{LATEST, Registry, Rights, VersionKey};
 use crate::compare::Budget;
 use crate::parsed::{Parsed, Referenced};
@@ -40,48 +41,90 @@ pub(super) struct Candidate {
     pub(super) parsed: Parsed,
     pub(super) fingerprint: Bytes,
     pub(super) normal_fingerprint: Bytes,
+    /// The schema as releases up to 0.10 have stored it, if they have rounded one of its numbers.
+    rounded: Option<Box<Candidate>>,
 }
 
 impl Candidate {
+    fn new(schema: v1::Schema, parsed: Parsed) -> Candidate {
+        let normal_fingerprint = match &parsed.forms.inlined {
+            Some(inlined) => fingerprint(&schema, inlined, Vec::new()),
+            None => fingerprint(&schema, &parsed.forms.normal, in_order(&schema.references)),
+        };
+        let fingerprint = fingerprint(&schema, &parsed.forms.exact, schema.references.clone());
+        Candidate { schema, parsed, fingerprint, normal_fingerprint, rounded: None }
+    }
+
     /// Changes the text and the order of the references to the normal form.
     pub(super) fn normalize(&mut self) {
         self.schema.references = in_order(&self.schema.references);
         self.parsed.forms.stored.clone_from(&self.parsed.forms.normal);
         self.fingerprint =
             fingerprint(&self.schema, &self.parsed.forms.normal, self.schema.references.clone());
+        if let Some(rounded) = &mut self.rounded {
+            rounded.normalize();
+        }
     }
 
-    /// Whether a stored schema is this one. If this one has no metadata or no rules, these do not count.
-    pub(super) fn is(&self, stored: &StoredSchema, by_normal_form: bool) -> bool {
-        let is_text = stored.fingerprint == self.fingerprint
-            || (by_normal_form && stored.normal_fingerprint == self.normal_fingerprint);
-        let fits = |own: &String, other: &String| own.is_empty() || own == other;
+    /// Whether a stored schema is this one, with one of its [`identities`](Self::identities). If this one has no metadata
+    /// or no rules, these do not count.
+    fn is(&self, stored: &StoredSchema, identity: &Candidate, by_normal_form: bool) -> bool {
+        let is_text = stored.fingerprint == identity.fingerprint
+            || (by_normal_form && stored.normal_fingerprint == identity.normal_fingerprint);
+        let fits = |own: &String, other: &String| {
+            own.is_empty() || own == other || rounded_json(own).as_ref() == Some(other)
+        };
         is_text
             && stored.schema.as_ref().is_some_and(|other| {
                 fits(&self.schema.metadata, &other.metadata) && fits(&self.schema.rule_set, &other.rule_set)
             })
     }
 
+    /// The forms under whose hashes it can be stored, the exact one first.
+    pub(super) fn identities(&self) -> impl Iterator<Item = &Candidate> {
+        std::iter::once(self).chain(self.rounded.as_deref())
+    }
+
+    /// A warning if this stored schema was found only by its rounded numbers.
+    pub(super) fn rounding_warning(&self, found: &StoredSchema) -> Option<String> {
+        let warning = "the registered schema differs in the last digits of a number, which earlier releases have \
+                       rounded; for a version with the exact number, also change a description";
+        (self.rounded.is_some() && !self.is(found, self, true)).then(|| warning.to_owned())
+    }
+
     /// The form to store with this text.
     pub(super) fn to_stored(&self, text: &str) -> StoredSchema {
         let schema = v1::Schema { text: text.to_owned(), ..self.schema.clone() };
-        let mut hash = Md5::new_with_prefix(text);
-        for reference in &schema.references {
-            hash.update(
-                [reference.name.as_bytes(), reference.subject.as_bytes(), &reference.version.to_be_bytes()]
-                    .concat(),
-            );
-        }
-        let hash = hash.chain_update(&schema.metadata).chain_update(&schema.rule_set).finalize();
-        let digits = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
         StoredSchema {
+            guid: guid_of(&schema),
             schema: Some(schema),
-            guid: [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-"),
             fingerprint: self.fingerprint.clone(),
             normal_fingerprint: self.normal_fingerprint.clone(),
             is_imported: false,
         }
     }
+}
+
+/// The stored form of an imported schema that cannot be parsed. Its text is its identity.
+pub(super) fn stored_as_text(schema: v1::Schema) -> StoredSchema {
+    let fingerprint = fingerprint(&schema, &schema.text, schema.references.clone());
+    StoredSchema {
+        guid: guid_of(&schema),
+        schema: Some(schema),
+        normal_fingerprint: fingerprint.clone(),
+        fingerprint,
+        is_imported: true,
+    }
+}
+
+fn guid_of(schema: &v1::Schema) -> String {
+    let mut hash = Md5::new_with_prefix(&schema.text);
+    for v1::SchemaReference { name, subject, version } in &schema.references {
+        hash.update([name.as_bytes(), subject.as_bytes(), &version.to_be_bytes()].concat());
+    }
+    let hash = hash.chain_update(&schema.metadata).chain_update(&schema.rule_set).finalize();
+    let digits = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
 }
 
 fn in_order(references: &[v1::SchemaReference]) -> Vec<v1::SchemaReference> {
@@ -115,6 +158,15 @@ impl Registry {
         schema: Option<&v1::Schema>,
         rights: &dyn Rights,
     ) -> Result<Candidate, ApiError> {
+        self.parse_candidate(self.prepare(schema, rights)?)
+    }
+
+    /// Checks everything but the text of a request's schema, and returns it in the form of [`Candidate::schema`].
+    pub(super) fn prepare(
+        &self,
+        schema: Option<&v1::Schema>,
+        rights: &dyn Rights,
+    ) -> Result<v1::Schema, ApiError> {
         check_size(schema)?;
         let mut schema = schema.cloned().unwrap_or_default();
         match v1::SchemaFormat::try_from(schema.format) {
@@ -145,13 +197,39 @@ impl Registry {
             normal_object(&schema.metadata, "the metadata")?,
             normal_object(&schema.rule_set, "the rule set")?,
         );
+        Ok(schema)
+    }
+
+    /// Parses a schema from [`prepare`](Self::prepare), and computes its identity.
+    pub(super) fn parse_candidate(&self, schema: v1::Schema) -> Result<Candidate, ApiError> {
         let parsed = self.parse(&schema, &mut Budget::default())?;
-        let normal_fingerprint = match &parsed.forms.inlined {
-            Some(inlined) => fingerprint(&schema, inlined, Vec::new()),
-            None => fingerprint(&schema, &parsed.forms.normal, in_order(&schema.references)),
+        let exact = Candidate::new(schema, parsed);
+        Ok(Candidate { rounded: self.rounded(&exact).map(Box::new), ..exact })
+    }
+
+    /// Computes [`Candidate::rounded`].
+    fn rounded(&self, exact: &Candidate) -> Option<Candidate> {
+        let schema = &exact.schema;
+        let (mut used, _) = self.used_by(schema).ok()?;
+        let others = match schema.format() {
+            v1::SchemaFormat::Protobuf => return None,
+            v1::SchemaFormat::Json => Vec::new(),
+            // The normal form has the texts of the references in it.
+            _ => Vec::from_iter(used.iter().map(|other| rounded_json(other.text))),
         };
-        let fingerprint = fingerprint(&schema, &parsed.forms.exact, schema.references.clone());
-        Ok(Candidate { schema, parsed, fingerprint, normal_fingerprint })
+        let text = rounded_json(&schema.text);
+        if text.is_none() && others.iter().all(Option::is_none) {
+            return None;
+        }
+        for (other, rounded) in used.iter_mut().zip(&others) {
+            other.text = rounded.as_deref().unwrap_or(other.text);
+        }
+        let mut parsed = Parsed::new(schema.format(), text.as_ref().unwrap_or(&schema.text), &used).ok()?;
+        if schema.format() == v1::SchemaFormat::Json {
+            // Only its normal form was rounded.
+            parsed.forms.exact.clone_from(&exact.parsed.forms.exact);
+        }
+        Some(Candidate::new(schema.clone(), parsed))
     }
 
     /// Parses a schema with all that it uses.
@@ -183,7 +261,12 @@ impl Registry {
                     )));
                 }
                 if seen.insert(reference) {
-                    used.push(Referenced { name, text: &other.text });
+                    used.push(Referenced {
+                        name,
+                        text: &other.text,
+                        version: (subject, *version),
+                        references: &other.references,
+                    });
                     level.extend(&other.references);
                     bytes += other.text.len();
                 }
@@ -210,10 +293,13 @@ impl Registry {
         by_normal_form: impl Fn(&StoredSchema) -> bool,
     ) -> Option<(&VersionKey, &StoredSchemaVersion)> {
         let search = |with_deleted, is_loose: bool| {
-            self.versions_of(subject, with_deleted).rfind(|(_, version)| {
-                self.schemas
-                    .get(&version.id)
-                    .is_some_and(|stored| candidate.is(stored, is_loose && by_normal_form(stored)))
+            candidate.identities().find_map(|identity| {
+                self.versions_of(subject, with_deleted).rfind(|(_, version)| {
+                    let stored = self.schemas.get(&version.id);
+                    stored.is_some_and(|stored| {
+                        candidate.is(stored, identity, is_loose && by_normal_form(stored))
+                    })
+                })
             })
         };
         let both = |with_deleted| search(with_deleted, false).or_else(|| search(with_deleted, true));

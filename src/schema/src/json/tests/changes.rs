@@ -1,0 +1,59 @@
+//! Compatibility.
+
+use super::parsed;
+use crate::compare::Budget;
+
+fn reads(reader: &str, writer: &str) -> bool {
+    parsed(reader).problems_reading(&parsed(writer)).unwrap().is_empty()
+}
+
+#[test]
+fn annotations_are_compatible_also_beside_another_change() {
+    let schema = "{LATEST, NOTE 'unevaluatedProperties': false, 'unevaluatedItems': {NOTE 'type': 'null'},
+        'properties': {'a': {NOTE 'maxLength': 5}}, 'oneOf': [{NOTE 'properties': {'b': {NOTE 'const': 1}}}, {'minItems': 1}],
+        'if': {NOTE 'required': ['a']}, 'then': {'properties': {'c': {NOTE '$ref': '#'}}}, 'contains': {NOTE 'minimum': 1}}";
+    let bare = schema.replace("NOTE", "");
+    let annotated =
+        schema.replace("NOTE", "'description': 'd', 'format': 'date', 'default': 1, 'x-owner': {},");
+    for changed in [annotated.replace("'maxLength'", "'minLength': 0, 'maxLength'"), annotated] {
+        assert!(reads(&changed, &bare) && reads(&bare, &changed), "{changed}");
+    }
+}
+
+#[test]
+fn a_looser_schema_reads_a_stricter_one_and_not_the_reverse() {
+    let with_base = "{LATEST, '$ref': '#/$defs/base', 'unevaluatedProperties': false, '$defs': {'base': {'properties': {X}}}}";
+    for (schema, looser, stricter) in [
+        ("{'maximum': X}", "9007199254740993", "9007199254740992"),
+        ("{'multipleOf': X}", "1e-12", "1.000000000001"),
+        ("{'enum': [X]}", "1.0, 1e30, 1000000000000000000000000000001", "1, 1e30"),
+        ("{'properties': {X}, 'unevaluatedProperties': false}", "'a': {'type': 'string'}", ""),
+        (with_base, "'a': {}", ""),
+        (with_base, "'a': {'type': 'number'}", "'a': {'type': 'integer'}"),
+        ("{'anyOf': [{'prefixItems': [X]}], 'unevaluatedItems': false}", "{}, {}", "{}"),
+        (
+            "{'properties': {'a': {}}, 'additionalProperties': false, 'patternProperties': {X}}",
+            "",
+            "'^(?!b)': false",
+        ),
+    ] {
+        let looser = schema.replace('X', looser);
+        let stricter = schema.replace('X', stricter);
+        assert!(reads(&looser, &stricter) && !reads(&stricter, &looser), "{looser}");
+    }
+}
+
+#[test]
+fn another_scale_or_time_unit_gets_a_warning() {
+    let schema =
+        "{'properties': {'at': {'oneOf': [{'type': 'null'}, {'title': 'io.debezium.time.Timestamp'}]},
+        'price': {'title': 'org.apache.kafka.connect.data.Decimal', 'connect.parameters': {'scale': '2'}}}}";
+    for (from, to, warning) in
+        [("'2'", "'4'", "field price: "), (".Timestamp", ".MicroTimestamp", "field at: ")]
+    {
+        let mut budget = Budget::default();
+        assert!(parsed(&schema.replace(from, to)).compare(&parsed(schema), &mut budget).unwrap().is_empty());
+        let warnings = budget.take_warnings();
+        assert!(warnings.len() == 1 && warnings[0].starts_with(warning), "{warnings:?}");
+    }
+}
