@@ -4,17 +4,11 @@ use crate::compare::Budget;
 use crate::json_text::sorted;
 use crate::{MAX_NAME_BYTES, MAX_NESTING, invalid, too_deep};
 use serde_json::{Map, Value, json};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use thalweg_proto::ApiError;
 
-/// In [`Style::Library`]: the namespace of types without one. The library would give them that of their parent.
-pub(super) const NO_NAMESPACE: &str = "_none_";
-/// In [`Style::Library`]: the attribute with the full names of a type's aliases. The library would copy the type for each.
-pub(super) const ALIASES: &str = "aliases-of-type";
-/// In [`Style::Library`]: the attribute with a field's default. The library would refuse defaults that other
-/// registries have accepted.
-pub(super) const DEFAULT: &str = "default-of-field";
-
+/// The attributes that give a type its meaning.
+const LOGICAL: [&str; 4] = ["logicalType", "precision", "scale", "connect.name"];
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 const NAMED: [&str; 4] = ["record", "error", "enum", "fixed"];
 
@@ -28,19 +22,11 @@ pub(super) enum Style {
     Normal,
     /// The normal form, with each referenced type in the place of its first use.
     Inlined,
-    /// Inlined, with full names, and with only that which decides the compatibility. For `apache_avro`.
-    Library,
-    /// The same with decimal numbers. For reading and writing data.
-    Data,
+    /// Inlined, with full names, and with only that which matters for data. It has no namespaces.
+    Resolved,
 }
 
-impl Style {
-    fn is_for_library(self) -> bool {
-        matches!(self, Style::Library | Style::Data)
-    }
-}
-
-/// The named types of the referenced schemas, each with the namespace around it.
+/// The named types of some schemas, each with the namespace around it.
 #[derive(Debug, Default)]
 pub(super) struct Definitions<'a>(HashMap<String, (&'a Object, String)>);
 
@@ -67,7 +53,9 @@ impl<'a> Definitions<'a> {
 }
 
 pub(super) fn print(schema: &Value, definitions: &Definitions<'_>, style: Style) -> Result<Value, ApiError> {
-    let mut printer = Printer { definitions, style, defined: HashSet::new(), budget: Budget::default() };
+    // The printer reports a wrong definition itself, with its field.
+    let own = &Definitions::of(std::slice::from_ref(schema)).unwrap_or_default();
+    let mut printer = Printer { definitions, own, style, defined: HashMap::new(), budget: Budget::default() };
     printer.schema(schema, Place { read_in: "", printed_in: "", depth: 0, is_inlined: false })
 }
 
@@ -112,15 +100,19 @@ struct Place<'a> {
 }
 
 struct Printer<'a> {
+    /// Those of the referenced schemas.
     definitions: &'a Definitions<'a>,
+    /// Those of the schema itself.
+    own: &'a Definitions<'a>,
     style: Style,
-    defined: HashSet<String>,
+    /// The definitions that are printed.
+    defined: HashMap<String, &'a Object>,
     /// Counts the bytes of full names, which can be much longer than the names in the source.
     budget: Budget,
 }
 
-impl Printer<'_> {
-    fn schema(&mut self, schema: &Value, around: Place<'_>) -> Result<Value, ApiError> {
+impl<'a> Printer<'a> {
+    fn schema(&mut self, schema: &'a Value, around: Place<'_>) -> Result<Value, ApiError> {
         let place = Place { depth: around.depth + 1, ..around };
         let (object, kind) = match schema {
             _ if place.depth > MAX_NESTING => return Err(too_deep()),
@@ -151,17 +143,25 @@ impl Printer<'_> {
         if PRIMITIVES.contains(&name) {
             return Ok(json!(name));
         }
-        let is_known = |name: &String| self.defined.contains(name) || self.definitions.0.contains_key(name);
-        let Some(name) = [full_name(name, place.read_in), name.to_owned()].into_iter().find(is_known) else {
-            return Err(invalid(format!(
-                "the type {name} is not known; define it first, or add a reference"
-            )));
-        };
         let definitions = self.definitions;
-        match definitions.0.get(&name).filter(|_| self.style == Style::Inlined || self.style.is_for_library())
-        {
-            Some((object, read_in)) => self.named(object, Place { read_in, is_inlined: true, ..place }),
-            None => self.name(&name, place.printed_in),
+        let is_known = |name: &String| self.defined.contains_key(name) || definitions.0.contains_key(name);
+        let Some(name) = [full_name(name, place.read_in), name.to_owned()].into_iter().find(is_known) else {
+            return self.defined_later(name, place);
+        };
+        match definitions.0.get(&name) {
+            Some((object, read_in)) if matches!(self.style, Style::Inlined | Style::Resolved) => {
+                self.named(object, Place { read_in, is_inlined: true, ..place })
+            }
+            _ => self.name(&name, place.printed_in),
+        }
+    }
+
+    /// A type that is used before its definition. The definition moves here, so that each library can read the result.
+    fn defined_later(&mut self, name: &str, place: Place<'_>) -> Result<Value, ApiError> {
+        let own = self.own;
+        match own.0.get(&full_name(name, place.read_in)) {
+            Some((object, read_in)) => self.named(object, Place { read_in, ..place }),
+            None => Err(invalid(format!("the type {name} is not known; define it, or add a reference"))),
         }
     }
 
@@ -169,25 +169,26 @@ impl Printer<'_> {
     fn name(&mut self, name: &str, printed_in: &str) -> Result<Value, ApiError> {
         self.budget.spend(name.len()).map_err(|_| invalid("the schema uses too many long names"))?;
         Ok(match split(name) {
-            ("", short) if self.style.is_for_library() => json!(format!("{NO_NAMESPACE}.{short}")),
-            (namespace, short) if namespace == printed_in && !self.style.is_for_library() => json!(short),
+            (namespace, short) if namespace == printed_in && self.style != Style::Resolved => json!(short),
             _ => json!(name),
         })
     }
 
     /// A record, an enum or a fixed type.
-    fn named(&mut self, object: &Object, around: Place<'_>) -> Result<Value, ApiError> {
+    fn named(&mut self, object: &'a Object, around: Place<'_>) -> Result<Value, ApiError> {
         let (name, kind) = (name_of(object, around.read_in)?, text(object, "type")?);
         let (namespace, short) = split(&name);
-        if !self.defined.insert(name.clone()) {
-            let twice = || invalid(format!("the type {name} is defined twice"));
-            return if around.is_inlined { self.name(&name, around.printed_in) } else { Err(twice()) };
+        if let Some(first) = self.defined.get(&name) {
+            if around.is_inlined || std::ptr::eq(*first, object) || *first == object {
+                return self.name(&name, around.printed_in);
+            }
+            return Err(invalid(format!("the type {name} is defined twice")));
         }
-        let is_library = self.style.is_for_library();
+        self.defined.insert(name.clone(), object);
         let mut out = Object::new();
-        out.insert("type".to_owned(), json!(if is_library && kind == "error" { "record" } else { kind }));
+        out.insert("type".to_owned(), json!(kind));
         out.insert("name".to_owned(), self.name(&name, namespace)?);
-        if namespace != around.printed_in && !is_library {
+        if namespace != around.printed_in && self.style != Style::Resolved {
             out.insert("namespace".to_owned(), json!(namespace));
         }
         self.add_doc(&mut out, object);
@@ -216,7 +217,7 @@ impl Printer<'_> {
             self.aliases(object)?.into_iter().map(|alias| self.name(&full_name(alias, namespace), namespace));
         let aliases = aliases.collect::<Result<Vec<_>, _>>()?;
         if !aliases.is_empty() {
-            out.insert(if is_library { ALIASES } else { "aliases" }.to_owned(), aliases.into());
+            out.insert("aliases".to_owned(), aliases.into());
         }
         if PRIMITIVES.contains(&short) && namespace.is_empty() {
             return Err(invalid(format!("a type cannot have the name {short}")));
@@ -224,7 +225,7 @@ impl Printer<'_> {
         Ok(out.into())
     }
 
-    fn field(&mut self, field: &Value, place: Place<'_>) -> Result<Value, ApiError> {
+    fn field(&mut self, field: &'a Value, place: Place<'_>) -> Result<Value, ApiError> {
         let field =
             field.as_object().ok_or_else(|| invalid(format!("the field {field} is not an object")))?;
         let (name, mut out) = (text(field, "name")?, Object::new());
@@ -232,8 +233,7 @@ impl Printer<'_> {
         out.insert("name".to_owned(), json!(name));
         out.insert("type".to_owned(), kind.map_err(|error| within_field(error, name))?);
         self.add_doc(&mut out, field);
-        let key = if self.style.is_for_library() { DEFAULT } else { "default" };
-        out.extend(field.get("default").map(|default| (key.to_owned(), self.attribute(default))));
+        out.extend(field.get("default").map(|default| ("default".to_owned(), self.attribute(default))));
         match field
             .get("order")
             .map(|order| order.as_str().unwrap_or_default().to_ascii_lowercase())
@@ -256,16 +256,14 @@ impl Printer<'_> {
     }
 
     fn add_doc(&self, out: &mut Object, object: &Object) {
-        let doc = object.get("doc").filter(|doc| doc.is_string() && !self.style.is_for_library());
+        let doc = object.get("doc").filter(|doc| doc.is_string() && self.style != Style::Resolved);
         out.extend(doc.map(|doc| ("doc".to_owned(), doc.clone())));
     }
 
     /// Adds the keys of an object other than `known`.
     fn add_attributes(&self, out: &mut Object, object: &Object, known: &[&str]) {
-        let is_decimal = || object.get("logicalType").is_some_and(|kind| kind == "decimal");
         let is_wanted = |key: &&String| match self.style {
-            Style::Library => false,
-            Style::Data => ["logicalType", "precision", "scale"].contains(&key.as_str()) && is_decimal(),
+            Style::Resolved => LOGICAL.contains(&key.as_str()),
             _ => !known.contains(&key.as_str()),
         };
         let mut keys = Vec::from_iter(object.keys().filter(is_wanted));
@@ -292,7 +290,7 @@ impl Printer<'_> {
 }
 
 /// Names the innermost field in an error.
-fn within_field(error: ApiError, name: &str) -> ApiError {
+pub(super) fn within_field(error: ApiError, name: &str) -> ApiError {
     if error.message.starts_with("field ") {
         error
     } else {

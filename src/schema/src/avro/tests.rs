@@ -1,0 +1,262 @@
+//! Legacy schemas, unions, exact numbers, times and warnings. In all texts, `'` stands for `"`.
+
+use super::Codec;
+use crate::compare::Budget;
+use crate::data::{Steps, Times};
+use crate::parsed::{Forms, Referenced};
+
+fn json(text: &str) -> String {
+    text.replace('\'', "\"")
+}
+
+fn record(name: &str, fields: &[(&str, &str)]) -> String {
+    let fields = Vec::from_iter(fields.iter().map(|(name, of)| format!("{{'name':'{name}','type':{of}}}")));
+    format!("{{'type':'record','name':'{name}','fields':[{}]}}", fields.join(","))
+}
+
+fn logical(kind: &str, name: &str) -> String {
+    format!("{{'type':'{kind}','logicalType':'{name}'}}")
+}
+
+fn decimal(precision: usize, scale: usize) -> String {
+    format!("{{'type':'bytes','logicalType':'decimal','precision':{precision},'scale':{scale}}}")
+}
+
+fn forms(schema: &str) -> Result<Forms, String> {
+    super::parse(&json(schema), &[]).map(|(_, forms)| forms).map_err(|error| error.message)
+}
+
+fn codec(schema: &str) -> Codec {
+    Codec::of(&json(schema), &[]).unwrap()
+}
+
+fn encode(schema: &str, value: &str) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    codec(schema).encode(&json(value), &mut Steps::default(), &mut out).map_err(|fault| fault.to_string())?;
+    Ok(out)
+}
+
+/// The value after it was encoded and decoded. Checks that this form has the same encoding.
+#[track_caller]
+fn again(schema: &str, value: &str, times: Times) -> String {
+    let encoded = encode(schema, value).unwrap();
+    let decoded = codec(schema).decode(&encoded, times, &mut Steps::default()).unwrap();
+    assert_eq!(encode(schema, &decoded), Ok(encoded), "{decoded}");
+    decoded.replace('"', "'")
+}
+
+#[track_caller]
+fn assert_refused(schema: &str, value: &str, why: &str) {
+    let error = encode(schema, value).expect_err(value);
+    assert!(error.contains(why), "{value}: {error}");
+}
+
+/// Checks that the reader can read the writer, and returns the warnings.
+#[track_caller]
+fn warnings(writer: &str, reader: &str) -> String {
+    let [writer, reader] = [writer, reader].map(|schema| super::parse(&json(schema), &[]).unwrap().0);
+    let mut budget = Budget::default();
+    let problems = super::compare(&reader, &writer, &mut budget).unwrap();
+    assert!(problems.is_empty(), "{problems:?}");
+    budget.take_warnings().join("\n")
+}
+
+#[test]
+fn legacy_schemas_break_a_rule_and_still_work() {
+    for (schema, value, rule) in [
+        (
+            format!("['int',{}]", record("shop-db.V", &[])),
+            "{'shop-db.V':{}}",
+            "\"shop-db\" is not a valid name",
+        ),
+        (record("R", &[("@at", "'int'")]), "{'@at':1}", "\"@at\""),
+        ("{'type':'enum','name':'E','symbols':['3G']}".to_owned(), "'3G'", "\"3G\""),
+        ("{'type':'enum','name':'E','symbols':['A'],'default':'B'}".to_owned(), "'A'", "not a symbol"),
+        ("['int','int','string']".to_owned(), "{'string':''}", "two branches"),
+    ] {
+        assert!(forms(&schema).unwrap().broken_rule.unwrap().message.contains(rule), "{schema}");
+        assert_eq!(again(&schema, value, Times::Plain), value);
+        assert_eq!(warnings(&schema, &schema), "");
+    }
+    let legacy = json(&record("shop-db.V", &[]));
+    let user = json(&record("Größe", &[("名前", "'shop-db.V'")]));
+    let (_, forms) =
+        super::parse(&user, &[Referenced { name: "shop-db.V", text: &legacy, ..Default::default() }])
+            .unwrap();
+    assert!(forms.broken_rule.is_none());
+}
+
+#[test]
+fn schemas_without_a_clear_meaning_are_refused() {
+    for (schema, why) in [
+        (record("R", &[("a", "'int'"), ("a", "'int'")]), "the field a is defined twice"),
+        (record("R", &[("a", "[['int']]")]), "field a: a union cannot"),
+        (record("R", &[("a", &record("R", &[]))]), "the type R is defined twice"),
+        ("{'type':'enum','name':'E','symbols':['A','A']}".to_owned(), "the symbol A"),
+        ("{'type':'enum','name':'E','symbols':[1]}".to_owned(), "symbols"),
+        ("{'type':'fixed','name':'F','size':-1}".to_owned(), "size"),
+        ("{'type':'record','name':'R','fields':{}}".to_owned(), "fields"),
+    ] {
+        assert!(forms(&schema).unwrap_err().contains(why), "{schema}");
+    }
+}
+
+#[test]
+fn a_late_or_repeated_definition_is_stored_at_its_first_use() {
+    let inner = record("I", &[]);
+    let usual = json(&record("R", &[("a", &inner), ("b", "'I'")]));
+    assert_eq!(forms(&record("R", &[("a", "'I'"), ("b", &inner)])).unwrap().stored, usual);
+    assert_eq!(forms(&record("R", &[("a", &inner), ("b", &inner)])).unwrap().stored, usual);
+}
+
+#[test]
+fn a_new_doc_is_compatible_although_an_alias_names_another_field() {
+    let with =
+        |doc: &str| record("R", &[("a", &format!("'int','aliases':['b'],'doc':'{doc}'")), ("b", "'int'")]);
+    assert_eq!(warnings(&with("old"), &with("new")), "");
+}
+
+#[test]
+fn another_scale_or_unit_causes_a_warning() {
+    let millis = logical("long", "timestamp-millis");
+    let debezium = |name| format!("{{'type':'long','connect.name':'io.debezium.time.{name}'}}");
+    let nested = |of: &str| record("R", &[("a", &record("I", &[("b", &format!("['double',{of}]"))]))]);
+    for (writer, reader, warning) in [
+        (decimal(9, 2), decimal(9, 4), "field a.b: the writer's scale is 2 and the reader's 4"),
+        (decimal(9, 2), decimal(5, 2), "precision is 9"),
+        ("'string'".to_owned(), decimal(9, 2), "bytes of a decimal"),
+        (millis.clone(), logical("long", "timestamp-micros"), "the reader a timestamp in microseconds"),
+        (debezium("Timestamp"), debezium("MicroTimestamp"), "a local timestamp in milliseconds"),
+    ] {
+        assert!(warnings(&nested(&writer), &nested(&reader)).contains(warning), "{warning}");
+    }
+    assert!(warnings(&logical("int", "date"), &millis).starts_with("the writer has a date"));
+    assert_eq!(warnings(&decimal(5, 2), &decimal(9, 2)), "");
+    assert_eq!(warnings("'long'", &millis), "");
+}
+
+#[test]
+fn a_value_that_fits_two_branches_must_name_one() {
+    let events = format!("[{},{}]", record("Paid", &[("id", "'int'")]), record("Lost", &[("id", "'int'")]));
+    assert_refused(&events, "{'id':1}", "it fits both Paid and Lost");
+    assert_eq!(again(&events, "{'Lost':{'id':1}}", Times::Plain), "{'Lost':{'id':1}}");
+    assert_refused("['bytes','string']", "'abcd'", "both bytes and string");
+    assert_refused("['double','string']", "'NaN'", "both double and string");
+    assert_refused(&format!("[{},'long']", logical("int", "date")), "7", "both int and long");
+    assert_refused(&format!("[{},'int']", logical("int", "date")), "{'int':7}", "several branches");
+    assert_refused("['int',{'type':'map','values':'long'}]", "{'int':3000000000}", "expected int");
+
+    let outer =
+        format!("[{},{}]", record("A", &[("x", "['bytes','string']")]), record("B", &[("x", "'string'")]));
+    assert_refused(&outer, "{'x':'abcd'}", "field x: it fits both");
+    let maps = "['null',{'type':'map','values':{'type':'map','values':'int'}}]";
+    assert_eq!(again(maps, "{'map':{}}", Times::Plain), "{'map':{}}");
+}
+
+#[test]
+fn a_fault_in_a_union_is_that_of_the_branch_that_was_meant() {
+    let card = record("Card", &[("holder_name", "'string'"), ("cvc", "'int'")]);
+    let cash = record("Cash", &[("cents", "'int'")]);
+    let several = record("R", &[("pay", &format!("['null',{cash},{card}]"))]);
+    let optional = record("R", &[("pay", &format!("['null',{card}]"))]);
+    for schema in [&several, &optional] {
+        assert_refused(schema, "{'pay':{'holder_name':'','cvc':'x'}}", "field pay.cvc: expected int");
+        assert_refused(schema, "{'pay':{'holder_name':'','cvv':1}}", "field pay.cvv: the schema has no");
+        assert_refused(schema, "{'pay':{'Card':{'holder_name':''}}}", "field pay.cvc: it is missing");
+        assert_refused(schema, "{'pay':{'cvc':1,'cvc':2}}", "field pay.cvc: it is given twice");
+    }
+}
+
+#[test]
+fn numbers_stay_the_same_or_are_refused() {
+    for value in ["-0.0", "'NaN'", "'-Infinity'", "1e-45", "0.1"] {
+        assert_eq!(again("'float'", value, Times::Plain), value);
+    }
+    for value in ["94.52706955539223", "5e-324", "'Infinity'"] {
+        assert_eq!(again("'double'", value, Times::Plain), value);
+    }
+    assert_eq!(encode("'float'", "3.4028235e38").unwrap(), f32::MAX.to_le_bytes());
+    assert_eq!(encode("'double'", "1152921504606847000"), encode("'double'", "1152921504606846976"));
+    for (schema, value) in [("'float'", "16777217"), ("'float'", "1e-50"), ("'double'", "9007199254740993")] {
+        assert_refused(schema, value, "can hold");
+    }
+    let wide = format!("['float','double',{}]", decimal(30, 20));
+    assert_eq!(again(&wide, "0.5", Times::Plain), "{'float':0.5}");
+    assert_eq!(again(&wide, "0.12345678901234567891", Times::Plain), "{'bytes':0.12345678901234567891}");
+    assert_refused(&decimal(9, 2), "1e9223372036854775807", "a decimal");
+    assert_refused("['long','double']", "9007199254740993.0", "can hold");
+    let rounded = format!("{},'default':12345678901234567.89", decimal(30, 2));
+    assert_refused(&record("R", &[("a", &rounded)]), "{}", "its default does not fit");
+    assert_refused("'string'", r"'\ud800'", "expected string");
+}
+
+#[test]
+fn floats_of_each_size_return_from_their_json() {
+    let codec = codec("'float'");
+    for bits in (0..f32::INFINITY.to_bits()).step_by(100_003) {
+        let shown = codec.decode(&bits.to_le_bytes(), Times::Plain, &mut Steps::default()).unwrap();
+        let mut encoded = Vec::new();
+        codec.encode(&shown, &mut Steps::default(), &mut encoded).unwrap();
+        assert_eq!(encoded, bits.to_le_bytes(), "{shown}");
+    }
+}
+
+#[test]
+fn defaults_are_read_as_avro_reads_them() {
+    for (field, shown) in [
+        ("'double','default':94.52706955539223", "94.52706955539223"),
+        ("'float','default':'1.5'", "1.5"),
+        ("['float','int'],'default':16777217", "{'float':16777216.0}"),
+        ("['string','bytes'],'default':''", "{'string':''}"),
+    ] {
+        assert_eq!(again(&record("R", &[("a", field)]), "{}", Times::Plain), format!("{{'a':{shown}}}"));
+    }
+    assert_refused(&record("R", &[("a", "'int','default':null")]), "{}", "field a: it is missing");
+}
+
+/// Equal keys must get to the same partition.
+#[test]
+fn a_map_has_one_encoding_and_one_json() {
+    let map = "{'type':'map','values':'int'}";
+    assert_eq!(encode(map, "{'b':2,'a':1}").unwrap(), b"\x04\x02a\x02\x02b\x04\0");
+    let blocks = b"\x04\x02b\x00\x02a\x02\x01\x06\x02b\x04\0";
+    assert_eq!(
+        codec(map).decode(blocks, Times::Plain, &mut Steps::default()).unwrap(),
+        json("{'a':1,'b':2}")
+    );
+}
+
+#[test]
+fn times_are_numbers_or_iso_text() {
+    for (kind, name, number, text) in [
+        ("int", "date", "-1", "'1969-12-31'"),
+        ("int", "date", "2147483647", "2147483647"),
+        ("int", "time-millis", "1", "'00:00:00.001'"),
+        ("int", "time-millis", "86400000", "86400000"),
+        ("long", "time-micros", "86399999999", "'23:59:59.999999'"),
+        ("long", "timestamp-millis", "-1", "'1969-12-31T23:59:59.999Z'"),
+        ("long", "timestamp-millis", "253402300799999", "'9999-12-31T23:59:59.999Z'"),
+        ("long", "timestamp-millis", "-9223372036854775808", "-9223372036854775808"),
+        ("long", "timestamp-nanos", "9223372036854775807", "'2262-04-11T23:47:16.854775807Z'"),
+        ("long", "local-timestamp-micros", "0", "'1970-01-01T00:00:00.000000'"),
+        ("long", "date", "1", "1"),
+    ] {
+        assert_eq!(again(&logical(kind, name), number, Times::Iso), text);
+        assert_eq!(again(&logical(kind, name), text, Times::Plain), number);
+    }
+    let millis = logical("long", "timestamp-millis");
+    assert_eq!(again(&millis, "'2026-01-31 13:00+01:00'", Times::Plain), "1769860800000");
+    for (schema, text) in [
+        (&millis, "'2026-01-31T12:00:00'"),
+        (&millis, "'2026-01-31'"),
+        (&millis, "'2026-01-31T12:00:00.0001Z'"),
+        (&millis, "'2016-12-31T23:59:60Z'"),
+        (&millis, "'2016-12-31T235960Z'"),
+        (&logical("long", "timestamp-nanos"), "'2263-01-01T00:00:00Z'"),
+        (&logical("long", "local-timestamp-millis"), "'2026-01-31T12:00:00Z'"),
+        (&logical("int", "date"), "'2026-02-30'"),
+        (&logical("int", "time-millis"), "'12:00:00+01:00'"),
+    ] {
+        assert_refused(schema, text, "or a text like");
+    }
+}
