@@ -5,14 +5,18 @@
 
 mod compare;
 mod field;
+mod number;
+mod outcome;
 mod parse;
 #[cfg(test)]
 mod tests;
 mod text;
 
 use compare::Comparison;
+use outcome::Outcome;
 use text::Text;
 use thalweg_core::batch::Header;
+use thalweg_proto::v1::DecodedRecord;
 
 /// The longest filter, in bytes.
 pub const MAX_BYTES: usize = 1_024;
@@ -26,8 +30,34 @@ pub struct InvalidFilter(String);
 #[derive(Debug, Clone, Default)]
 pub struct Filter(Vec<Condition>);
 
+/// What a filter says about a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// It meets all conditions.
+    Match,
+    /// It fails a condition.
+    Miss,
+    /// It might match if it decoded. The text says why it does not.
+    Undecoded(String),
+    /// It might match, but a condition has no answer, as with unlike types. The text says why, and is the same
+    /// for all such records.
+    Open(String),
+}
+
+impl Verdict {
+    /// Why the record is left out although it might match. The reader must be told.
+    pub fn into_problem(self) -> Option<String> {
+        match self {
+            Verdict::Match | Verdict::Miss => None,
+            Verdict::Undecoded(problem) | Verdict::Open(problem) => Some(problem),
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 struct Condition {
+    /// As the user has written it.
+    text: String,
     part: Part,
     test: Test,
 }
@@ -66,62 +96,112 @@ impl Filter {
     }
 
     /// Whether a condition looks at the key, and whether one looks at the value.
-    pub fn parts(&self) -> [bool; 2] {
+    fn parts(&self) -> [bool; 2] {
         let key = self.0.iter().any(|condition| matches!(condition.part, Part::Any | Part::Key(_)));
         let value = self.0.iter().any(|condition| matches!(condition.part, Part::Any | Part::Value(_)));
         [key, value]
     }
 
-    /// Like [`matches`](Self::matches), with JSON in the place of the key and of the value where they have some. JSON
-    /// that is only a string counts as its text.
-    pub fn matches_decoded<'a, H: Iterator<Item = Header<'a>>>(
+    /// Tests a record. Where its key or value has decoded, the JSON takes the place of the bytes. JSON that is only a
+    /// string counts as its text.
+    pub fn judge<'a, H: Iterator<Item = Header<'a>>>(
         &self,
         (key, value): (Option<&[u8]>, Option<&[u8]>),
-        json: [Option<&str>; 2],
+        decoded: Option<&DecodedRecord>,
         headers: impl Fn() -> H,
-    ) -> bool {
-        let texts =
-            json.map(|json| serde_json::from_str::<String>(json.filter(|json| json.starts_with('"'))?).ok());
-        let shown = |part: usize| texts[part].as_deref().or(json[part]).map(str::as_bytes);
-        self.matches(shown(0).or(key), shown(1).or(value), headers)
+    ) -> Verdict {
+        let [key_json, value_json] = decoded.map(DecodedRecord::json).unwrap_or_default();
+        let key = Data::new(key, key_json);
+        let value = Data::new(value, value_json);
+        let undecoded = || decoded?.problem_in(self.parts()).map(Verdict::Undecoded);
+        let mut first_open = None;
+        for condition in &self.0 {
+            match condition.outcome(&key, &value, &headers) {
+                Outcome::Holds => {}
+                Outcome::Fails => return undecoded().unwrap_or(Verdict::Miss),
+                Outcome::Open(doubt) => first_open = first_open.or(Some((&condition.text, doubt))),
+            }
+        }
+        let Some((condition, doubt)) = first_open else { return Verdict::Match };
+        undecoded().unwrap_or_else(|| Verdict::Open(format!("{condition} {doubt}")))
+    }
+}
+
+/// A key or a value as the filter sees it.
+enum Data<'a> {
+    Bytes(Option<&'a [u8]>),
+    /// It has decoded to a string.
+    Text(String),
+    /// It has decoded to other JSON.
+    Json(&'a str),
+}
+
+impl<'a> Data<'a> {
+    fn new(bytes: Option<&'a [u8]>, json: Option<&'a str>) -> Data<'a> {
+        match json {
+            Some(json) if json.starts_with('"') => {
+                serde_json::from_str(json).map_or(Data::Json(json), Data::Text)
+            }
+            Some(json) => Data::Json(json),
+            None => Data::Bytes(bytes),
+        }
     }
 
-    /// Whether a record with these parts matches.
-    pub fn matches<'a, H: Iterator<Item = Header<'a>>>(
+    fn bytes(&self) -> Option<&[u8]> {
+        match self {
+            Data::Bytes(bytes) => *bytes,
+            Data::Text(text) => Some(text.as_bytes()),
+            Data::Json(json) => Some(json.as_bytes()),
+        }
+    }
+}
+
+impl Condition {
+    fn outcome<'a, H: Iterator<Item = Header<'a>>>(
         &self,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
+        key: &Data<'_>,
+        value: &Data<'_>,
         headers: impl Fn() -> H,
-    ) -> bool {
-        self.0.iter().all(|Condition { part, test }| match part {
+    ) -> Outcome {
+        let test = &self.test;
+        match &self.part {
             Part::Any => {
-                let has = |data: Option<&[u8]>| data.is_some() && test.holds_for_bytes(data);
-                has(value) || has(key) || headers().any(|header| has(header.value) || has(Some(header.key)))
+                let has = |data: Option<&[u8]>| data.is_some() && test.on_bytes(data) == Outcome::Holds;
+                let is_in_header = || headers().any(|header| has(header.value) || has(Some(header.key)));
+                Outcome::from(has(value.bytes()) || has(key.bytes()) || is_in_header())
             }
-            Part::Key(names) => test.holds_in(key, names),
-            Part::Value(names) => test.holds_in(value, names),
-            Part::Header(name) => {
-                headers().any(|header| header.key == name.as_bytes() && test.holds_for_bytes(header.value))
-            }
-        })
+            Part::Key(names) => test.on_data(key, names),
+            Part::Value(names) => test.on_data(value, names),
+            Part::Header(name) => headers()
+                .filter(|header| header.key == name.as_bytes())
+                .fold(Outcome::Fails, |outcome, header| outcome.or(|| test.on_bytes(header.value))),
+        }
     }
 }
 
 impl Test {
-    fn holds_in(&self, data: Option<&[u8]>, names: &[String]) -> bool {
-        if names.is_empty() {
-            return self.holds_for_bytes(data);
+    fn on_data(&self, data: &Data<'_>, names: &[String]) -> Outcome {
+        match data {
+            _ if !names.is_empty() => {
+                field::any(data.bytes().unwrap_or_default(), names, &|json| self.on_json(json))
+            }
+            // `value=null` finds only records without a value, and a whole array is not one of its elements.
+            Data::Json(json) if !json.starts_with(['n', '[']) => self.on_json(json),
+            _ => self.on_bytes(data.bytes()),
         }
-        field::any(data.unwrap_or_default(), names, &|json| match self {
-            Test::Contains(text) => text.is_in(json.as_bytes()),
-            Test::Compare(comparison) => comparison.holds_for_json(json),
-        })
     }
 
-    fn holds_for_bytes(&self, data: Option<&[u8]>) -> bool {
+    fn on_json(&self, json: &str) -> Outcome {
         match self {
-            Test::Contains(text) => text.is_in(data.unwrap_or_default()),
-            Test::Compare(comparison) => comparison.holds_for_bytes(data),
+            Test::Contains(text) => text.is_in(json.as_bytes()).into(),
+            Test::Compare(comparison) => comparison.test_json(json),
+        }
+    }
+
+    fn on_bytes(&self, data: Option<&[u8]>) -> Outcome {
+        match self {
+            Test::Contains(text) => text.is_in(data.unwrap_or_default()).into(),
+            Test::Compare(comparison) => comparison.test_bytes(data),
         }
     }
 }

@@ -19,13 +19,16 @@ pub(crate) fn conditions(mut rest: &str) -> Result<Vec<Condition>, String> {
         if conditions.len() == MAX_CONDITIONS {
             return Err(format!("a filter has at most {MAX_CONDITIONS} conditions"));
         }
-        conditions.push(condition(&mut rest)?);
+        let start = rest;
+        let (part, test) = condition(&mut rest)?;
+        let text = start[..start.len() - rest.len()].trim_end_matches(AND).trim().to_owned();
+        conditions.push(Condition { text, part, test });
     }
     Ok(conditions)
 }
 
 /// Takes one condition, and the `AND` behind it.
-fn condition(rest: &mut &str) -> Result<Condition, String> {
+fn condition(rest: &mut &str) -> Result<(Part, Test), String> {
     let mut after = rest.trim_start();
     if let Some(part) = part(&mut after) {
         if matches!(&part, Part::Key(names) | Part::Value(names) if names.len() > MAX_NAMES) {
@@ -33,7 +36,7 @@ fn condition(rest: &mut &str) -> Result<Condition, String> {
         }
         if let Some(text) = after.strip_prefix(':') {
             *rest = text.trim_start_matches(|sign| sign == ' ' && !text.starts_with(AND));
-            return Ok(Condition { part, test: Test::Contains(Text::new(until_and(rest)).into()) });
+            return Ok((part, Test::Contains(Text::new(until_and(rest)).into())));
         }
         let operator =
             OPERATORS.iter().find_map(|(sign, holds)| Some((after.trim_start().strip_prefix(sign)?, holds)));
@@ -43,10 +46,10 @@ fn condition(rest: &mut &str) -> Result<Condition, String> {
                 Some(text) => Comparison::with_text(*holds, text),
                 None => Comparison::with_word(*holds, until_and(rest).trim()),
             };
-            return Ok(Condition { part, test: Test::Compare(comparison) });
+            return Ok((part, Test::Compare(comparison)));
         }
     }
-    Ok(Condition { part: Part::Any, test: Test::Contains(Text::new(until_and(rest)).into()) })
+    Ok((Part::Any, Test::Contains(Text::new(until_and(rest)).into())))
 }
 
 /// Takes the name of a part, such as `value.customer.id`.

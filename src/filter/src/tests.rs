@@ -1,7 +1,7 @@
 use super::*;
 
 fn matches(filter: &str, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header<'_>]) -> bool {
-    filter.parse::<Filter>().unwrap().matches(key, value, || headers.iter().copied())
+    filter.parse::<Filter>().unwrap().judge((key, value), None, || headers.iter().copied()) == Verdict::Match
 }
 
 /// Checks that each of `found` matches the value, and none of `missed`.
@@ -133,4 +133,81 @@ fn an_error_names_its_cause() {
     {
         check(&longest, &[&longest], &[]);
     }
+}
+
+/// Tests a value whose field `a` has this JSON.
+fn judge_field(json: &str, filter: &str) -> Verdict {
+    let value = format!(r#"{{"a":{json},"b":1}}"#);
+    let filter: Filter = format!("value.a{filter}").parse().unwrap();
+    filter.judge((None, Some(value.as_bytes())), None, std::iter::empty)
+}
+
+#[test]
+fn numbers_and_times_are_compared_by_their_exact_values() {
+    for (json, found, missed) in [
+        ("1234567890123456789.01", "<1234567890123456789.02", "=1234567890123456789.02"),
+        ("9007199254740993", ">9007199254740992.0", "=9007199254740992.0"),
+        ("-0.0", "=0", "<0"),
+        ("0.001", ">0", ">1e-3"),
+        ("-1e400", "<-2", ">-1e399"),
+        ("20", r#"<"100""#, r#">"100""#),
+        (r#""20""#, r#">"100""#, ">100"),
+        (r#""Infinity""#, ">1e308", "<0"),
+        (r#""NaN""#, "!=0", ">=0"),
+        ("null", "!=2026-01-31", ">2026-01-31"),
+        ("7", "!=abc", "=abc"),
+        ("7", "=+7", "!=007"),
+        ("true", "!=abc", "=false"),
+        (r#""12:30:00""#, "=12:30", r#"="12:30""#),
+        (r#""2026-01-31T13:00:00Z#7""#, ">=2026-01-31T12:00", "<2026-01-31T12:00:00Z"),
+        (r#""2026-01-31T12:00:00.000Z""#, "=2026-01-31T13:00+01:00", "<2026-01-31T12:00:00Z"),
+        (r#""2026-01-31T12:00:00.5Z""#, r#">"2026-01-31T12:00:00Z""#, "<2026-01"),
+        (r#""2026-01-31T00:30:00+01:00[Europe/Berlin]""#, "<2026-01-31", ">=2026-01-31"),
+        (r#""2026-01-31 12:00:00""#, ">2026-01-31T11:00", "=2026-01-31"),
+        (r#""2026-01-31/report""#, ">2026-01-31", ">2026-02-01"),
+        (r#""09:30:00.000""#, "=09:30", ">09:30"),
+        (r#"["x",7]"#, ">5", ">8 AND value.b=2"),
+    ] {
+        assert_eq!(judge_field(json, found), Verdict::Match, "{json} {found}");
+        assert_eq!(judge_field(json, missed), Verdict::Miss, "{json} {missed}");
+    }
+}
+
+#[test]
+fn a_comparison_of_unlike_types_is_reported() {
+    for (json, filter, problem) in [
+        (
+            "1769860800000",
+            "<2020-01-01 AND value.b=1",
+            "value.a<2020-01-01 compares a number in the record with a time",
+        ),
+        (r#""1769860800000""#, "!=2026-01-31", "ISO times"),
+        ("1769860800000", "<2020-01", "a number in the record with text"),
+        (r#""2026-01-31""#, "=20484", "a time in the record with a number"),
+        (r#""2026-01-31T12:00:00Z""#, ">11:00", "with a time of day"),
+        (r#""31.01.2019""#, ">2026-01-31", "text in the record with a time"),
+        (r#"["x",7]"#, ">8", "text in the record with a number"),
+        (r#"{"int":7}"#, "=7", "name a field"),
+        ("true", "=1", "a boolean"),
+        (r#"{"@type":"t/M","@unknown":"CAc="}"#, ".id=7", "an Any"),
+    ] {
+        let verdict = judge_field(json, filter);
+        assert!(matches!(&verdict, Verdict::Open(why) if why.contains(problem)), "{filter}: {verdict:?}");
+    }
+    let header = Header { key: b"at", value: Some(&[0, 0, 0, 7]) };
+    let filter: Filter = "header.at<2026-01-31".parse().unwrap();
+    assert!(matches!(filter.judge((None, None), None, || [header].into_iter()), Verdict::Open(_)));
+}
+
+#[test]
+fn a_decoded_key_has_the_type_of_its_json() {
+    let judge = |json: &str, filter: &str| {
+        let key = thalweg_proto::v1::DecodedData { json: json.to_owned(), ..Default::default() };
+        let decoded = DecodedRecord { key: Some(key), value: None };
+        filter.parse::<Filter>().unwrap().judge((Some(b"\0"), None), Some(&decoded), std::iter::empty)
+    };
+    assert_eq!(judge("7", "key=7"), Verdict::Match);
+    assert_eq!(judge(r#""7""#, "key<a"), Verdict::Match);
+    assert!(matches!(judge("7", "key<a"), Verdict::Open(_)));
+    assert!(matches!(judge(r#"{"id":7}"#, "key=7"), Verdict::Open(_)));
 }

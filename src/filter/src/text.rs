@@ -2,8 +2,8 @@
 //!
 //! The typed text and the data are brought into one form, and then compared. So the time is linear for any text.
 
-use crate::compare::Number;
 use crate::is_binary;
+use crate::number::Number;
 use memchr::memmem::Finder;
 use std::cmp::Ordering;
 

@@ -1,0 +1,79 @@
+//! [`Outcome`]: the result of a condition, which can be open.
+
+use std::fmt;
+
+/// The result of a condition. In this order, "or" is the maximum of two results.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Outcome {
+    Fails,
+    /// Either answer could be wrong.
+    Open(Doubt),
+    Holds,
+}
+
+/// Why a condition is open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    /// It compares types that cannot be compared.
+    Unlike { data: Type, operand: Type },
+    /// Its field may be in a Protobuf `Any` that decoding has left as bytes.
+    UnreadAny,
+}
+
+/// The type of one side of a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Type {
+    Boolean,
+    Number,
+    Text,
+    Time,
+    TimeOfDay,
+    Binary,
+    Object,
+    Array,
+}
+
+impl From<bool> for Outcome {
+    fn from(holds: bool) -> Outcome {
+        if holds { Outcome::Holds } else { Outcome::Fails }
+    }
+}
+
+impl Outcome {
+    /// The result if one of two tests is enough. The other one runs only if it can matter.
+    pub(crate) fn or(self, other: impl FnOnce() -> Outcome) -> Outcome {
+        if self == Outcome::Holds { self } else { self.max(other()) }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Doubt::Unlike { data, operand } = *self else {
+            return f.write_str("looks into an Any whose type the schema does not import");
+        };
+        write!(f, "compares {} in the record with {}", data.name(), operand.name())?;
+        f.write_str(match (data, operand) {
+            (Type::Number, Type::Time | Type::TimeOfDay) => {
+                "; give a number, or decode with ISO times (--iso-times, iso_times)"
+            }
+            (Type::Time, Type::Number) => "; give a time such as 2026-01-31T12:00:00Z",
+            (Type::Object, _) => "; name a field of the object",
+            _ => "",
+        })
+    }
+}
+
+impl Type {
+    fn name(self) -> &'static str {
+        match self {
+            Type::Boolean => "a boolean",
+            Type::Number => "a number",
+            Type::Text => "text",
+            Type::Time => "a time",
+            Type::TimeOfDay => "a time of day",
+            Type::Binary => "binary data",
+            Type::Object => "an object",
+            Type::Array => "an array",
+        }
+    }
+}
