@@ -1,16 +1,16 @@
 //! Whether a reader can read a writer's messages. Fields are matched by their numbers, and messages by their names.
 
+use super::Linked;
+use super::names::declared;
 use super::print::{label, type_name};
 use crate::compare::{Budget, Pairs, Problems};
-use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+use prost_reflect::{FieldDescriptor, Kind, MapKey, MessageDescriptor, OneofDescriptor};
 use std::collections::HashSet;
 use thalweg_proto::ApiError;
 
-pub(crate) fn compare(
-    reader: &FileDescriptor,
-    writer: &FileDescriptor,
-    budget: &mut Budget,
-) -> Result<Problems, ApiError> {
+pub(crate) fn compare(reader: &Linked, writer: &Linked, budget: &mut Budget) -> Result<Problems, ApiError> {
+    let reader = &reader.file_of_records;
+    let writer = &writer.file_of_records;
     let (read, written) = (reader.package_name(), writer.package_name());
     if read != written {
         return Ok(Problems::of(format_args!(
@@ -63,20 +63,22 @@ fn messages(
         if let Some(oneof) =
             kept.filter(|oneof| read.as_ref().and_then(oneof_of).is_none_or(|now| now.name() != oneof.name()))
         {
-            problems
-                .add(written.name(), format_args!("the reader's oneof {} lacks this field", oneof.name()));
+            problems.add(
+                declared(written.name()),
+                format_args!("the reader's oneof {} lacks this field", oneof.name()),
+            );
         }
         match read {
-            Some(read) => problems.add_within(read.name(), fields(&read, &written, pairs)?),
+            Some(read) => problems.add_within(declared(read.name()), fields(&read, &written, pairs)?),
             None if written.is_required() => {
-                problems.add(written.name(), format_args!("the reader lacks this required field"))
+                problems.add(declared(written.name()), format_args!("the reader lacks this required field"))
             }
             None => {}
         }
     }
     for read in reader.fields().filter(|read| read.is_required() && writer.get_field(read.number()).is_none())
     {
-        problems.add(read.name(), format_args!("the writer lacks this required field"));
+        problems.add(declared(read.name()), format_args!("the writer lacks this required field"));
     }
     for oneof in reader.oneofs() {
         // The writer can set two fields at once, unless they are in one oneof.
@@ -89,8 +91,8 @@ fn messages(
                 oneof.name(),
                 format_args!(
                     "this oneof joins the fields {} and {}, which the writer can both set",
-                    one.name(),
-                    other.name()
+                    declared(one.name()),
+                    declared(other.name())
                 ),
             );
         }
@@ -106,6 +108,7 @@ fn fields(
     if reader.is_required() && !writer.is_required() {
         return Ok(Problems::of(format_args!("only the reader requires this field")));
     }
+    warn_about_units(reader, writer, pairs.budget);
     let (read, written) = (reader.kind(), writer.kind());
     let is_same = match (&read, &written) {
         (Kind::Message(read), Kind::Message(written)) => {
@@ -142,6 +145,31 @@ fn fields(
         true => Problems::of(format_args!("the writer's number is {written_as}, and the reader's {read_as}")),
         false => Problems::default(),
     })
+}
+
+/// Warns if a decimal has another scale, or a number another logical type, such as another unit of time.
+fn warn_about_units(reader: &FieldDescriptor, writer: &FieldDescriptor, budget: &mut Budget) {
+    for name in ["scale", "connect.name"] {
+        if let Some(read) = parameter(reader, name)
+            && let Some(written) = parameter(writer, name)
+            && read != written
+        {
+            budget.warn(format_args!(
+                "field {}.{}: the writer's {name} is {written} and the reader's {read}",
+                name_in_package(reader.parent_message()),
+                declared(reader.name())
+            ));
+        }
+    }
+}
+
+/// A parameter of a field, as Kafka Connect declares it.
+fn parameter(field: &FieldDescriptor, name: &str) -> Option<String> {
+    let option = field.parent_pool().get_extension_by_name("confluent.field_meta")?;
+    let options = field.options();
+    let (_, meta) = options.extensions().find(|(extension, _)| *extension == option)?;
+    let parameters = meta.as_message()?.get_field_by_name("params")?;
+    parameters.as_map()?.get(&MapKey::String(name.to_owned()))?.as_str().map(str::to_owned)
 }
 
 /// Types with the same result can read each other.

@@ -1,6 +1,9 @@
-//! The files that clients import without registering them, apart from `google/protobuf/*`.
+//! The files that clients import without registering them.
 
-/// The name and the content of each file. Its folder is its package.
+use prost_types::FileDescriptorProto;
+use protox::file::{FileResolver, GoogleFileResolver};
+
+/// The name and the content of each file that the library lacks. Its folder is its package.
 const FILES: [(&str, &str); 21] = [
     (
         "confluent/meta",
@@ -82,12 +85,17 @@ pub(super) fn source(name: &str) -> Option<String> {
     Some(format!("syntax = \"proto3\"; package {}; {content}", path.rsplit_once('/')?.0.replace('/', ".")))
 }
 
+/// The file with this name, if it is one of `google/protobuf/*`.
+pub(super) fn built_in(name: &str) -> Option<FileDescriptorProto> {
+    GoogleFileResolver::new().open_file(name).ok().map(FileDescriptorProto::from)
+}
+
 #[cfg(test)]
 mod tests {
     #[test]
     fn all_files_can_be_imported_together() {
         let imports = super::FILES.map(|(path, _)| format!("import \"{path}.proto\";")).concat();
-        let (file, _) = crate::protobuf::parse(&format!("syntax = \"proto3\"; {imports}"), &[]).unwrap();
-        assert_eq!(file.dependencies().len(), super::FILES.len());
+        let (linked, _) = crate::protobuf::parse(&format!("syntax = \"proto3\"; {imports}"), &[]).unwrap();
+        assert_eq!(linked.file.dependencies().len(), super::FILES.len());
     }
 }

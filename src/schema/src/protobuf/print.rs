@@ -1,8 +1,10 @@
 //! Prints a descriptor as the text of a file.
 
+use super::Linked;
+use super::names::{declared, declared_json_name, json_name};
 use crate::invalid;
 use prost_reflect::{
-    Cardinality, DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind,
+    Cardinality, DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, Kind,
     MessageDescriptor, ServiceDescriptor, Syntax, Value,
 };
 use prost_types::FieldDescriptorProto;
@@ -25,9 +27,9 @@ pub(super) enum Style {
     Normal,
 }
 
-pub(super) fn print(file: &FileDescriptor, style: Style) -> Result<String, ApiError> {
-    let mut printer = Printer { out: String::new(), indent: 0, style, syntax: file.syntax() };
-    printer.file(file);
+pub(super) fn print(linked: &Linked, style: Style) -> Result<String, ApiError> {
+    let mut printer = Printer { out: String::new(), indent: 0, style, syntax: linked.file.syntax() };
+    printer.file(linked);
     match printer.out.len() {
         0..=MAX_BYTES => Ok(printer.out),
         _ => Err(invalid("the schema uses too many long names")),
@@ -75,16 +77,15 @@ impl Printer {
         items
     }
 
-    fn file(&mut self, file: &FileDescriptor) {
-        let proto = file.file_descriptor_proto();
+    fn file(&mut self, Linked { file, imports, .. }: &Linked) {
         let syntax = if self.syntax == Syntax::Proto2 { "proto2" } else { "proto3" };
         self.line(format_args!("syntax = \"{syntax}\";"));
         if !file.package_name().is_empty() {
             self.line(format_args!("package {};", file.package_name()));
         }
-        for (index, name) in self.in_order((0..).zip(&proto.dependency), |(_, name)| *name) {
-            let public = if proto.public_dependency.contains(&index) { "public " } else { "" };
-            self.line(format_args!("import {public}{};", quoted(name.as_bytes())));
+        for import in self.in_order(imports.iter(), |import| import.path.clone()) {
+            let public = if import.is_public { "public " } else { "" };
+            self.line(format_args!("import {public}{};", quoted(import.path.as_bytes())));
         }
         self.options(&file.options());
         let groups = groups(file.extensions().map(|one| (one.is_group(), one.kind())));
@@ -154,11 +155,14 @@ impl Printer {
                 _ => format!("default = {default}"),
             });
         }
-        if let Some(name) = proto.json_name.as_ref().filter(|name| **name != json_name(proto.name())) {
-            all.push(format!("json_name = {}", quoted(name.as_bytes())));
+        let name = declared(proto.name());
+        let in_json = declared_json_name(proto.name(), proto.json_name());
+        if in_json != json_name(name) {
+            all.push(format!("json_name = {}", quoted(in_json.as_bytes())));
         }
         all.extend(assignments(&options));
-        let (name, number, options) = (proto.name(), proto.number(), in_brackets(&all));
+        let number = proto.number();
+        let options = in_brackets(&all);
         match kind {
             Kind::Message(group) if proto.r#type() == Type::Group => {
                 let head = format!("{label}group {} = {number}{options}", group.name());
@@ -182,7 +186,7 @@ impl Printer {
             for (_, value) in printer.in_order(values, |(index, value)| (*index > 0, value.number())) {
                 let options = of.get_value_by_name(value.name()).map(|value| assignments(&value.options()));
                 let options = in_brackets(&options.unwrap_or_default());
-                printer.line(format_args!("{} = {}{options};", value.name(), value.number()));
+                printer.line(format_args!("{} = {}{options};", declared(value.name()), value.number()));
             }
             printer.ranges(
                 "reserved",
@@ -280,20 +284,9 @@ pub(super) fn type_name(kind: &Kind) -> String {
     }
 }
 
-/// The name that a field has in JSON by default.
-fn json_name(name: &str) -> String {
-    let mut parts = name.split('_');
-    let mut joined = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let mut letters = part.chars();
-        joined.extend(letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters));
-    }
-    joined
-}
-
 /// Each option as `name = value`, in the order of their numbers.
 fn assignments(options: &DynamicMessage) -> Vec<String> {
-    let own = options.fields().map(|(field, value)| (field.name().to_owned(), field.kind(), value));
+    let own = options.fields().map(|(field, value)| (declared(field.name()).to_owned(), field.kind(), value));
     let custom =
         options.extensions().map(|(field, value)| (format!("({})", field.full_name()), field.kind(), value));
     let mut all = Vec::new();
@@ -318,7 +311,7 @@ fn constant(kind: &Kind, value: &Value) -> String {
         Value::Bytes(bytes) => quoted(bytes),
         Value::EnumNumber(number) => {
             let known = kind.as_enum().and_then(|of| of.get_value(*number));
-            known.map_or(number.to_string(), |value| value.name().to_owned())
+            known.map_or(number.to_string(), |value| declared(value.name()).to_owned())
         }
         Value::List(values) => {
             format!("[{}]", Vec::from_iter(values.iter().map(|one| constant(kind, one))).join(", "))
@@ -337,7 +330,9 @@ fn constant(kind: &Kind, value: &Value) -> String {
             format!("[{}]", entries.join(", "))
         }
         Value::Message(message) => {
-            let own = message.fields().map(|(field, value)| (field.name().to_owned(), field.kind(), value));
+            let own = message
+                .fields()
+                .map(|(field, value)| (declared(field.name()).to_owned(), field.kind(), value));
             let custom = message
                 .extensions()
                 .map(|(field, value)| (format!("[{}]", field.full_name()), field.kind(), value));
