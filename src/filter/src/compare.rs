@@ -36,6 +36,7 @@ struct Operand {
     number: Option<Exact>,
     binary: Option<Number>,
     time: Option<IsoTime>,
+    seconds: Option<Exact>,
     /// What the user has written. `"7"`, `007` and `+7` are text, and count as numbers only beside a number of JSON.
     written_as: Type,
 }
@@ -76,8 +77,17 @@ impl Comparison {
     }
 
     /// Tests a field of JSON. An array passes if one of its elements does.
-    pub(crate) fn test_json(&self, json: &str) -> Outcome {
-        let test = |json: &str| self.test((json != "null").then_some(json), Operand::relate_json);
+    pub(crate) fn test_json(&self, json: &str, has_schema: bool) -> Outcome {
+        let relate = |operand: &Operand, json: &str| match operand.relate_json(json) {
+            // The text can be the name of this number in an enum.
+            Relation::Different(Type::Text)
+                if has_schema && operand.written_as == Type::Number && is_name(json) =>
+            {
+                Relation::Unknown(Type::Text)
+            }
+            relation => relation,
+        };
+        let test = |json: &str| self.test((json != "null").then_some(json), relate);
         if json.starts_with('[') { field::in_array(json, None, test) } else { test(json) }
     }
 
@@ -102,15 +112,17 @@ impl Comparison {
 impl Operand {
     fn new(text: String) -> Operand {
         let time = IsoTime::parse(&text);
-        let written_as = time.map_or(Type::Text, type_of_time);
+        let seconds = seconds(&text);
+        let written_as =
+            if seconds.is_some() { Type::Duration } else { time.map_or(Type::Text, type_of_time) };
         let number = Exact::parse(text.strip_prefix('+').unwrap_or(&text));
-        Operand { number, binary: Number::parse(&text), time, written_as, text }
+        Operand { number, binary: Number::parse(&text), time, seconds, written_as, text }
     }
 
     fn relate_bytes(&self, data: &[u8]) -> Relation {
         match self.written_as {
-            Type::Text => self.byte_by_byte(data),
             _ if !is_binary(data) => self.relate_text(&String::from_utf8_lossy(data)),
+            Type::Text => self.byte_by_byte(data),
             Type::Number => {
                 let order = self.binary.and_then(|number| number.order_of_binary(data));
                 order.map_or(Relation::Different(Type::Binary), Relation::Ordered)
@@ -144,14 +156,18 @@ impl Operand {
         match &self.number {
             Some(number) => Relation::Ordered(data.cmp(number)),
             // The unit of the number is not known.
-            None if self.time.is_some() => Relation::Unknown(Type::Number),
+            None if self.time.is_some() || self.seconds.is_some() => Relation::Unknown(Type::Number),
             None => Relation::Different(Type::Number),
         }
     }
 
     fn relate_text(&self, data: &str) -> Relation {
         if self.written_as == Type::Text {
-            return self.byte_by_byte(data.as_bytes());
+            return self.relate_as_text(data);
+        }
+        if let Some(data) = seconds(data) {
+            let order = self.seconds.as_ref().map(|seconds| data.cmp(seconds));
+            return order.map_or(Relation::Unknown(Type::Duration), Relation::Ordered);
         }
         if let Some(number) = exact(data) {
             return self.relate_number(&number);
@@ -168,6 +184,18 @@ impl Operand {
         }
     }
 
+    /// An operand such as `9:00` or `5m` is only text, but its bytes say nothing about the order of times.
+    fn relate_as_text(&self, data: &str) -> Relation {
+        if data == self.text || !self.text.starts_with(|first: char| first.is_ascii_digit()) {
+            return self.byte_by_byte(data.as_bytes());
+        }
+        match IsoTime::parse(data) {
+            Some(time) if !sorts_like_time(data, &self.text) => Relation::Different(type_of_time(time)),
+            None if seconds(data).is_some() => Relation::Different(Type::Duration),
+            _ => self.byte_by_byte(data.as_bytes()),
+        }
+    }
+
     fn relate_time(&self, data: IsoTime) -> Relation {
         match self.time {
             Some(time) if type_of_time(data) == self.written_as => {
@@ -180,6 +208,17 @@ impl Operand {
     fn byte_by_byte(&self, data: &[u8]) -> Relation {
         Relation::Ordered(data.cmp(self.text.as_bytes()))
     }
+}
+
+/// The number in a duration as Protobuf's JSON has it, such as `1.5s`.
+fn seconds(text: &str) -> Option<Exact> {
+    exact(text.strip_suffix('s')?)
+}
+
+/// Whether a string of JSON can be a symbol of an enum.
+fn is_name(json: &str) -> bool {
+    let text = json.trim_matches('"');
+    text.starts_with(char::is_alphabetic) && text.chars().all(|one| one.is_alphanumeric() || one == '_')
 }
 
 fn type_of_time(time: IsoTime) -> Type {

@@ -181,20 +181,21 @@ impl Condition {
 
 impl Test {
     fn on_data(&self, data: &Data<'_>, names: &[String]) -> Outcome {
+        let has_schema = matches!(data, Data::Json(_));
         match data {
             _ if !names.is_empty() => {
-                field::any(data.bytes().unwrap_or_default(), names, &|json| self.on_json(json))
+                field::any(data.bytes().unwrap_or_default(), names, &|json| self.on_json(json, has_schema))
             }
             // `value=null` finds only records without a value, and a whole array is not one of its elements.
-            Data::Json(json) if !json.starts_with(['n', '[']) => self.on_json(json),
+            Data::Json(json) if !json.starts_with(['n', '[']) => self.on_json(json, has_schema),
             _ => self.on_bytes(data.bytes()),
         }
     }
 
-    fn on_json(&self, json: &str) -> Outcome {
+    fn on_json(&self, json: &str, has_schema: bool) -> Outcome {
         match self {
             Test::Contains(text) => text.is_in(json.as_bytes()).into(),
-            Test::Compare(comparison) => comparison.test_json(json),
+            Test::Compare(comparison) => comparison.test_json(json, has_schema),
         }
     }
 

@@ -28,6 +28,7 @@ pub(crate) enum Type {
     Text,
     Time,
     TimeOfDay,
+    Duration,
     Binary,
     Object,
     Array,
@@ -56,7 +57,12 @@ impl fmt::Display for Doubt {
             (Type::Number, Type::Time | Type::TimeOfDay) => {
                 "; give a number, or decode with ISO times (--iso-times, iso_times)"
             }
-            (Type::Time, Type::Number) => "; give a time such as 2026-01-31T12:00:00Z",
+            (Type::Time, _) => "; give a time such as 2026-01-31T12:00:00Z",
+            (Type::TimeOfDay, _) => "; give a time such as 09:30",
+            (Type::Duration, _) => "; give seconds such as 1.5s",
+            (Type::Text, Type::Number) => {
+                "; put the number in quotes to compare text, or give an enum's symbol"
+            }
             (Type::Object, _) => "; name a field of the object",
             _ => "",
         })
@@ -71,6 +77,7 @@ impl Type {
             Type::Text => "text",
             Type::Time => "a time",
             Type::TimeOfDay => "a time of day",
+            Type::Duration => "a duration",
             Type::Binary => "binary data",
             Type::Object => "an object",
             Type::Array => "an array",

@@ -156,6 +156,8 @@ fn numbers_and_times_are_compared_by_their_exact_values() {
         (r#""NaN""#, "!=0", ">=0"),
         ("null", "!=2026-01-31", ">2026-01-31"),
         ("7", "!=abc", "=abc"),
+        (r#""10.500s""#, "=10.5s", "<5s"),
+        (r#""OPEN""#, "!=1", "=1"),
         ("7", "=+7", "!=007"),
         ("true", "!=abc", "=false"),
         (r#""12:30:00""#, "=12:30", r#"="12:30""#),
@@ -188,6 +190,9 @@ fn a_comparison_of_unlike_types_is_reported() {
         (r#""31.01.2019""#, ">2026-01-31", "text in the record with a time"),
         (r#"["x",7]"#, ">8", "text in the record with a number"),
         (r#"{"int":7}"#, "=7", "name a field"),
+        (r#""10s""#, ">5m", "give seconds"),
+        (r#""10:00:00.000""#, ">9:00", "such as 09:30"),
+        (r#""2026-01-31T12:00:00Z""#, ">2026-1-5", "a time in the record with text"),
         ("true", "=1", "a boolean"),
         (r#"{"@type":"t/M","@unknown":"CAc="}"#, ".id=7", "an Any"),
     ] {
@@ -206,6 +211,7 @@ fn a_decoded_key_has_the_type_of_its_json() {
         let decoded = DecodedRecord { key: Some(key), value: None };
         filter.parse::<Filter>().unwrap().judge((Some(b"\0"), None), Some(&decoded), std::iter::empty)
     };
+    assert!(matches!(judge(r#"{"state":"OPEN"}"#, "key.state!=1"), Verdict::Open(_)));
     assert_eq!(judge("7", "key=7"), Verdict::Match);
     assert_eq!(judge(r#""7""#, "key<a"), Verdict::Match);
     assert!(matches!(judge("7", "key<a"), Verdict::Open(_)));
