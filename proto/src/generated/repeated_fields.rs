@@ -23,12 +23,13 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::DescribeTransactionsRequest>() { const FIELDS: &[Field] = &[counted(1, "transactional_ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DescribeUsageRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ElectLeadersRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
-    if request == TypeId::of::<v1::EncodeValuesRequest>() { const FIELDS: &[Field] = &[counted(4, "json", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::EncodeValuesRequest>() { const FIELDS: &[Field] = &[counted(4, "json", &[]), counted(5, "origins", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchOffsetsRequest>() { const FIELDS: &[Field] = &[counted(4, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(1, "partitions", &[])]), inside(3, &[counted(1, "partitions", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::FindSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::HeartbeatRequest>() { const FIELDS: &[Field] = &[inside(5, &[counted(1, "topics", &[])]), inside(6, &[counted(1, "topics", &[])])]; return FIELDS; }
+    if request == TypeId::of::<v1::ImportSchemasRequest>() { const FIELDS: &[Field] = &[counted(1, "versions", &[inside(5, &[counted(3, "references", &[])])]), counted(2, "settings", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::JoinRequest>() { const FIELDS: &[Field] = &[inside(1, &[inside(4, &[counted(1, "topics", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::ListOffsetsRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ListReassignmentsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }

@@ -3111,7 +3111,7 @@ pub struct RegisterSchemaRequest {
     /// The subject: 1 to 512 bytes without control characters.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
-    /// The schema: at most 1 MiB.
+    /// The schema: at most 1 MiB. If it has only metadata or rules, the rest comes from the latest version.
     #[prost(message, optional, tag = "2")]
     pub schema: ::core::option::Option<Schema>,
     /// Store the normal form, in which keys, imports, options and Protobuf's fields are sorted.
@@ -3136,6 +3136,9 @@ pub struct RegisterSchemaResponse {
     /// Whether this call has added it.
     #[prost(bool, tag = "2")]
     pub is_new: bool,
+    /// Likely mistakes in a new version, such as a changed decimal scale. At most 10.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A schema to look for. If no version has the same text, normal forms are compared.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3193,6 +3196,9 @@ pub struct CheckSchemaResponse {
     /// Why the schema is not compatible: the first 10 reasons. Empty if it is compatible.
     #[prost(string, repeated, tag = "1")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The warnings that a registration would return.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Names a schema.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3362,6 +3368,9 @@ pub struct DecodeRecordsRequest {
     /// The records. Only their keys, values and headers are read.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<Record>,
+    /// Show dates, times and timestamps as ISO 8601 text.
+    #[prost(bool, tag = "2")]
+    pub iso_times: bool,
 }
 /// The first records of the request, decoded. Ask again for the others.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3369,6 +3378,9 @@ pub struct DecodeRecordsResponse {
     /// At least one record, and more up to about 2 MiB.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<DecodedRecord>,
+    /// Whether times are ISO 8601 text. A broker before 0.11.0 ignores the request for that.
+    #[prost(bool, tag = "2")]
+    pub iso_times: bool,
 }
 /// The key and the value of a record as JSON.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3398,9 +3410,28 @@ pub struct DecodedData {
     /// Whether the data or a header names a schema, by its id or its GUID.
     #[prost(bool, tag = "5")]
     pub names_schema: bool,
+    /// With `json`: the GUID of the schema. Unlike the id, it means the same in every registry.
+    #[prost(string, tag = "6")]
+    pub schema_guid: ::prost::alloc::string::String,
+    /// With `json`, for Protobuf: the full name of the message.
+    #[prost(string, tag = "7")]
+    pub message: ::prost::alloc::string::String,
+}
+/// What a JSON text was decoded from. The fields are those of DecodedData.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DataOrigin {
+    /// The schema's id. It counts only if there is no GUID.
+    #[prost(int32, optional, tag = "1")]
+    pub schema_id: ::core::option::Option<i32>,
+    /// The schema's GUID. Without it and the id, the request's version is used.
+    #[prost(string, tag = "2")]
+    pub schema_guid: ::prost::alloc::string::String,
+    /// For Protobuf: the full name of the message. It counts only if the request names none.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
 }
 /// JSON to encode.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EncodeValuesRequest {
     /// The subject.
     #[prost(string, tag = "1")]
@@ -3414,6 +3445,10 @@ pub struct EncodeValuesRequest {
     /// One JSON text for each key or value.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub json: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// For a copy: one entry for each text, which then keeps its schema and its message. If the subject exists, it must
+    /// have that schema.
+    #[prost(message, repeated, tag = "5")]
+    pub origins: ::prost::alloc::vec::Vec<DataOrigin>,
 }
 /// The first texts of the request, encoded. Ask again for the others, with `version`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3421,12 +3456,15 @@ pub struct EncodeValuesResponse {
     /// At least one key or value, and more up to about 2 MiB. Each begins with the schema's id.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// The schema's id.
+    /// The schema's id. 0: each text has the schema of its origin.
     #[prost(int32, tag = "2")]
     pub id: i32,
-    /// The number of the version that was used.
+    /// The number of the version that was used, or 0 likewise.
     #[prost(int32, tag = "3")]
     pub version: i32,
+    /// Whether `origins` was applied. A broker before 0.11.0 ignores it.
+    #[prost(bool, tag = "4")]
+    pub used_origins: bool,
 }
 /// Has no options.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3446,6 +3484,11 @@ pub struct DescribeRegistryResponse {
     /// The 1,000 largest subjects that the caller may describe, the largest first.
     #[prost(message, repeated, tag = "4")]
     pub subjects: ::prost::alloc::vec::Vec<SubjectUsage>,
+    /// The first 5,000 subjects that have settings but no versions, of those whose settings the caller may see.
+    #[prost(string, repeated, tag = "5")]
+    pub subjects_without_versions: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
 }
 /// The room that one subject takes in the registry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3459,6 +3502,64 @@ pub struct SubjectUsage {
     /// The number of its versions, including the soft-deleted ones. 0: the subject has only settings.
     #[prost(uint32, tag = "3")]
     pub version_count: u32,
+}
+/// A part of another registry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportSchemasRequest {
+    /// At most 1,000 versions, each after those that it references. A missing GUID is computed.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+    /// The settings of at most 1,000 subjects.
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<ImportedSettings>,
+    /// The highest id of the other registry. Before anything is copied, all ids up to it are reserved for imports.
+    #[prost(int32, tag = "3")]
+    pub highest_id: i32,
+    /// Only check, and change nothing.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+/// The settings of a subject in another registry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportedSettings {
+    /// The subject. Empty: the registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The new values. Settings without a value stay. The mode must not be set.
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<SubjectSettings>,
+}
+/// The result of an import. After a dry run or a problem, it describes what the import would do.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportSchemasResponse {
+    /// One result for each version of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<ImportResult>,
+    /// One result for each subject's settings in the request.
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<ImportResult>,
+    /// The room in the registry before this call, in bytes.
+    #[prost(uint64, tag = "3")]
+    pub free_bytes: u64,
+}
+/// The result for one version, or for the settings of one subject.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportResult {
+    /// Why the entry cannot be imported. Empty if it can.
+    #[prost(string, tag = "1")]
+    pub problem: ::prost::alloc::string::String,
+    /// What does not work with the entry, although the import goes on.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the import adds the version, undoes its soft deletion, or changes the settings.
+    #[prost(bool, tag = "3")]
+    pub is_copied: bool,
+    /// Whether the import marks the version as soft-deleted.
+    #[prost(bool, tag = "4")]
+    pub is_deleted: bool,
+    /// The room that the entry takes, in bytes. 0 if the registry has it already.
+    #[prost(uint64, tag = "5")]
+    pub added_bytes: u64,
 }
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3878,6 +3979,24 @@ pub mod schema_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Copies versions and settings from another registry. Versions keep their numbers, ids, GUIDs and texts, even if a
+        /// registration would refuse them. If any entry has a problem, nothing changes. The call can be repeated, and does
+        /// not need the mode IMPORT.
+        /// Errors: MESSAGE_TOO_LARGE (the call would add more than 2 MiB).
+        pub async fn import_schemas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportSchemasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportSchemasResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.SchemaService/ImportSchemas";
+            let method = GrpcMethod::new("thalweg.v1.SchemaService", "ImportSchemas");
+            let codec = crate::unary::Codec::decoding::<super::ImportSchemasResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
     }
 }
 /// Generated server implementations.
@@ -3998,6 +4117,17 @@ pub mod schema_service_server {
             request: tonic::Request<super::DescribeRegistryRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeRegistryResponse>,
+            tonic::Status,
+        >;
+        /// Copies versions and settings from another registry. Versions keep their numbers, ids, GUIDs and texts, even if a
+        /// registration would refuse them. If any entry has a problem, nothing changes. The call can be repeated, and does
+        /// not need the mode IMPORT.
+        /// Errors: MESSAGE_TOO_LARGE (the call would add more than 2 MiB).
+        async fn import_schemas(
+            &self,
+            request: tonic::Request<super::ImportSchemasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportSchemasResponse>,
             tonic::Status,
         >;
     }
@@ -4169,6 +4299,13 @@ pub mod schema_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::describe_registry(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.SchemaService/ImportSchemas" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::import_schemas(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
@@ -4655,6 +4792,9 @@ pub struct SearchRequest {
     /// Decode keys and values that name a schema. The filter then sees their JSON.
     #[prost(bool, tag = "11")]
     pub decode: bool,
+    /// With `decode`: dates, times and timestamps are ISO 8601 text, also for the filter.
+    #[prost(bool, tag = "12")]
+    pub iso_times: bool,
 }
 /// Offsets of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4700,14 +4840,14 @@ pub struct SearchResult {
     /// Why the search has stopped at `rest`.
     #[prost(message, optional, tag = "6")]
     pub error: ::core::option::Option<Error>,
-    /// With `decode`: one of the records that were left out although they might match, because they do not decode.
+    /// One of the records that were left out although they might match.
     #[prost(message, optional, tag = "7")]
     pub undecoded: ::core::option::Option<UndecodedRecord>,
     /// The number of searched offsets whose records the object store has lost.
     #[prost(int64, tag = "8")]
     pub lost_offsets: i64,
 }
-/// A record that names a schema, and does not decode with it.
+/// A record on which a filter cannot decide: it does not decode with its schema, or its types cannot be compared.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UndecodedRecord {
     /// Its offset.

@@ -43,6 +43,12 @@ impl Input {
         values.any(|json| is_notice(json) || thalweg_json::is_record(json.as_bytes()))
     }
 
+    /// Whether the first value has all fields of an exported record.
+    pub(crate) fn begins_with_whole_record(body: &[u8]) -> bool {
+        let first = walk::values(json_text(body).unwrap_or_default()).next();
+        matches!(first, Some(Ok(json)) if thalweg_json::is_export(json.as_bytes()))
+    }
+
     /// Calls `visit` with the bytes of each record. Its error says why they are not a record.
     pub(crate) fn split<'a>(
         self,

@@ -64,7 +64,7 @@ impl RequestId {
     /// request's id among `partitions`. With 0 partitions the broker chooses.
     pub(crate) fn apply(&self, lines: &mut [Line], partitions: usize) {
         let common = (partitions > 0).then(|| partition_for_key(self.id.as_bytes(), partitions as u32).get());
-        for (index, (record, partition)) in lines.iter_mut().enumerate() {
+        for (index, Line { record, partition, .. }) in lines.iter_mut().enumerate() {
             if message_id::requested(record.stored_headers()) != Ok(None) {
                 continue;
             }

@@ -3,7 +3,7 @@
 use crate::error::HttpError;
 use crate::groups;
 use crate::query::Query;
-use crate::schemas;
+use crate::schemas::Decoding;
 use crate::upstream::Upstream;
 use crate::{json_response, response_with_warnings};
 use futures_util::{StreamExt, stream};
@@ -54,7 +54,7 @@ pub(crate) async fn receive(
         lock_ms: millis(&mut query, "lock")?,
         max_bytes: None,
     };
-    let decodes = query.flag("decode")?.unwrap_or(false);
+    let decoding = Decoding::parse(&mut query)?;
     query.finish()?;
     if request.topics.is_empty() || !body.trim_ascii().is_empty() {
         return Err(HttpError::invalid(
@@ -65,13 +65,15 @@ pub(crate) async fn receive(
     let mut lines = String::new();
     for delivery in queues(upstream.clone()).receive(request).await?.into_inner().deliveries {
         let v1::Delivery { topic, partition, lock_id, .. } = &delivery;
-        let decoded = match decodes {
+        let decoded = match decoding {
             // The records are locked already, so the worker gets them in any case.
-            true => schemas::decode(upstream.clone(), &delivery.records).await.unwrap_or_else(|error| {
-                let value = Some(v1::DecodedData { problem: error.with_remedy(), ..Default::default() });
-                vec![v1::DecodedRecord { key: None, value }; delivery.records.len()]
-            }),
-            false => Vec::new(),
+            Some(decoding) => {
+                decoding.apply(upstream.clone(), &delivery.records).await.unwrap_or_else(|error| {
+                    let value = Some(v1::DecodedData { problem: error.with_remedy(), ..Default::default() });
+                    vec![v1::DecodedRecord { key: None, value }; delivery.records.len()]
+                })
+            }
+            None => Vec::new(),
         };
         for (index, record) in delivery.records.iter().enumerate() {
             let headers = record.headers.iter().map(|header| (header.stored_key(), header.value.as_deref()));

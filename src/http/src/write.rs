@@ -70,8 +70,14 @@ pub(crate) struct Options {
     header_warnings: Vec<String>,
 }
 
-/// A record, with the partition that its line names.
-pub(crate) type Line = (v1::Record, Option<i32>);
+/// A record, with what else its line says.
+#[derive(Default)]
+pub(crate) struct Line {
+    pub(crate) record: v1::Record,
+    pub(crate) partition: Option<i32>,
+    /// What the key and the value were decoded from. Few lines have that.
+    pub(crate) origins: [Option<Box<v1::DataOrigin>>; 2],
+}
 
 impl Options {
     pub(crate) fn parse(mut query: Query, request: &HeaderMap) -> Result<Options, HttpError> {
@@ -139,9 +145,13 @@ impl Options {
     /// The form of the body, and the number of its records. It needs no memory for them.
     fn count(&self, body: &[u8]) -> Result<(Input, usize), HttpError> {
         // JSON for a schema may have the fields of a record by chance.
-        let has_all_fields =
-            || thalweg_json::is_export(body.split(|byte| *byte == b'\n').next().unwrap_or(body));
-        let is_export = || if self.encoding.parts()[1] { has_all_fields() } else { Input::is_export(body) };
+        let is_export = || {
+            if self.encoding.parts()[1] {
+                Input::begins_with_whole_record(body)
+            } else {
+                Input::is_export(body)
+            }
+        };
         let input = if self.may_be_export && is_export() { Input::Json } else { self.input };
         let mut count = 0;
         input.split(body, |_| {
@@ -169,23 +179,32 @@ impl Options {
         self.records_of(self.count(body)?.0, body)
     }
 
+    /// Parses these `bytes` of the body.
+    fn line(&self, input: Input, body: &Bytes, bytes: &[u8]) -> Result<Line, String> {
+        let value = match (input, self.encoding.parts()) {
+            (Input::Json, is_encoded) => return exported(bytes, is_encoded),
+            (Input::Lines, [_, true]) => bytes.strip_suffix(b"\r").unwrap_or(bytes),
+            _ => bytes,
+        };
+        let record = v1::Record { value: Some(body.slice_ref(value)), ..Default::default() };
+        Ok(Line { record, ..Line::default() })
+    }
+
     fn records_of(&self, input: Input, body: &Bytes) -> Result<Vec<Line>, HttpError> {
         let (mut records, mut headers) = (Vec::new(), 0);
         input.split(body, |bytes| {
             if headers > MAX_HEADERS {
                 return Ok(());
             }
-            let (mut record, partition) = match input {
-                Input::Json => exported(bytes, self.encoding.parts())?,
-                _ => (v1::Record { value: Some(body.slice_ref(bytes)), ..Default::default() }, None),
-            };
+            let mut line = self.line(input, body, bytes)?;
+            let record = &mut line.record;
             headers += record.headers.len();
-            record.key = record.key.or_else(|| self.key.clone());
+            record.key = record.key.take().or_else(|| self.key.clone());
             record.headers.extend_from_slice(&self.headers);
             if record.headers.iter().all(|header| header.key != TRACE_HEADERS[0]) {
                 record.headers.extend_from_slice(&self.trace_context);
             }
-            records.push((record, partition));
+            records.push(line);
             Ok(())
         })?;
         if headers > MAX_HEADERS { Err(too_many(format!("{MAX_HEADERS} headers"))) } else { Ok(records) }
@@ -210,12 +229,13 @@ fn too_many(limit: String) -> HttpError {
 
 fn exported(line: &[u8], is_encoded: [bool; 2]) -> Result<Line, String> {
     let exported = thalweg_json::parse(line)?;
-    if let Some(part) = (0..2).find(|part| exported.is_decoded[*part] && !is_encoded[*part]) {
-        return Err([
-            "its key is decoded, so it needs encode_key",
-            "its value is decoded, so it needs encode",
-        ][part]
-            .to_owned());
+    for (part, (name, parameter)) in [("key", "encode_key"), ("value", "encode")].into_iter().enumerate() {
+        if exported.origins[part].is_some() && !is_encoded[part] {
+            return Err(format!("its {name} is decoded, so it needs {parameter}"));
+        }
+        if exported.has_problem[part] && is_encoded[part] {
+            return Err(format!("its {name} has not decoded, so it cannot be encoded again"));
+        }
     }
     let record = v1::Record {
         key: exported.key.map(Bytes::from),
@@ -228,7 +248,8 @@ fn exported(line: &[u8], is_encoded: [bool; 2]) -> Result<Line, String> {
         timestamp_ms: exported.timestamp.map(Timestamp::as_millis),
         ..Default::default()
     };
-    Ok((record, exported.partition))
+    let origins = exported.origins.map(|origin| origin.map(Box::new));
+    Ok(Line { record, partition: exported.partition, origins })
 }
 
 /// Parses a body, on another thread if it is large.
@@ -262,8 +283,7 @@ pub(crate) async fn write(
     let _room = bodies.room_for_records(upstream.clone(), count).await?;
     let mut records =
         parsed(options, &body.bytes, move |options, body| options.records_of(input, body)).await?;
-    let mut unencoded = Vec::from_iter(records.iter_mut().map(|(record, _)| record));
-    options.encoding.apply(upstream.clone(), topic, &mut unencoded).await?;
+    options.encoding.apply(upstream.clone(), topic, &mut records).await?;
     if let Some(id) = &options.id {
         // The broker finds the partition of a single record by its id.
         let must_choose = options.partition.is_none() && options.expected_offset.is_none() && count > 1;
@@ -323,12 +343,13 @@ async fn by_partition(
 ) -> Result<BTreeMap<Option<i32>, Vec<(usize, v1::Record)>>, HttpError> {
     let (mut count, is_conditional) = (0, options.expected_offset.is_some());
     if options.partition.is_none()
-        && (is_conditional || records.iter().any(|(record, named)| record.key.is_none() && named.is_some()))
+        && (is_conditional
+            || records.iter().any(|line| line.record.key.is_none() && line.partition.is_some()))
     {
         count = partition_count(upstream, topic).await?;
     }
     let mut sorted: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (index, (record, named)) in records.into_iter().enumerate() {
+    for (index, Line { record, partition: named, .. }) in records.into_iter().enumerate() {
         let keeps =
             |named: &i32| options.keeps_partitions || (record.key.is_none() && (*named as usize) < count);
         // A conditional write must name its partition.
@@ -384,7 +405,7 @@ mod tests {
         let records = Options::parse(Query::parse(query), &HeaderMap::new())
             .and_then(|options| options.records(&body.into()));
         let records = records.map_err(|error| error.to_json()["message"].to_string())?;
-        Ok(records.into_iter().filter_map(|(record, _)| record.value).collect())
+        Ok(records.into_iter().filter_map(|line| line.record.value).collect())
     }
 
     #[test]

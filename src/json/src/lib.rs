@@ -2,8 +2,11 @@
 #![forbid(unsafe_code)]
 
 mod dead;
+pub mod number;
 mod parse;
 mod print;
+pub mod split;
+pub mod time;
 pub mod walk;
 
 pub use dead::{dead_range_json, dead_record_json, redrive_json, retry_json};

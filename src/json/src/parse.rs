@@ -5,11 +5,10 @@ use crate::walk;
 use base64::Engine;
 use serde::Deserialize;
 use thalweg_core::Timestamp;
+use thalweg_proto::v1::DataOrigin;
 
 /// The fields of an exported record.
 const FIELDS: [&str; 7] = ["headers", "key", "offset", "partition", "timestamp", "topic", "value"];
-/// The fields that only a decoded record has.
-const OF_DECODING: [&str; 4] = ["key_schema_id", "key_problem", "value_schema_id", "value_problem"];
 /// The most headers of a record.
 const MAX_HEADERS: usize = 500_000;
 
@@ -29,8 +28,10 @@ pub struct Exported {
     pub timestamp: Option<Timestamp>,
     /// The partition that the record was in, if the line names it.
     pub partition: Option<i32>,
-    /// Whether the key and the value are the JSON of decoded data. They must then be encoded again.
-    pub is_decoded: [bool; 2],
+    /// For the key and the value: what they were decoded from. They are then JSON, and must be encoded again.
+    pub origins: [Option<DataOrigin>; 2],
+    /// Whether the decoding of the key and of the value has failed. They are then bytes, and must not be encoded.
+    pub has_problem: [bool; 2],
 }
 
 /// Returns whether a line is certainly an exported record: it has all fields, as they are printed, and no others.
@@ -41,7 +42,7 @@ pub fn is_export(line: &[u8]) -> bool {
     }
     let Ok((
         [Some(_), Some(key), Some(offset), Some(partition), Some(timestamp), Some(topic), Some(value)],
-        is_decoded,
+        decodings,
     )) = fields(line)
     else {
         return false;
@@ -49,19 +50,23 @@ pub fn is_export(line: &[u8]) -> bool {
     let are_bytes = |json: &str| json == "null" || json.starts_with('"') || base64_text(json).is_some();
     [offset, partition, timestamp].iter().all(|number| number.parse::<i64>().is_ok())
         && topic.starts_with('"')
-        && [key, value].into_iter().zip(is_decoded).all(|(json, is_decoded)| is_decoded || are_bytes(json))
+        && [key, value]
+            .into_iter()
+            .zip(decodings)
+            .all(|(json, decoding)| decoding.is_decoded() || are_bytes(json))
         && parse(line).is_ok()
 }
 
 /// Returns whether a line is meant as a record: it has `value`, and no unknown field. A number or a Boolean as the value
 /// is more likely a measurement.
 pub fn is_record(line: &[u8]) -> bool {
-    matches!(fields(line), Ok(([.., Some(value)], [_, is_decoded])) if is_decoded || value.starts_with(['"', '{', '[', 'n']))
+    matches!(fields(line), Ok(([.., Some(value)], [_, decoding])) if decoding.is_decoded() || value.starts_with(['"', '{', '[', 'n']))
 }
 
 /// Parses a line. Only `value` is required.
 pub fn parse(line: &[u8]) -> Result<Exported, String> {
-    let ([headers, key, _, partition, timestamp, _, value], is_decoded) = fields(line)?;
+    let ([headers, key, _, partition, timestamp, _, value], decodings) = fields(line)?;
+    let is_decoded = decodings.each_ref().map(Decoding::is_decoded);
     let value = value.ok_or("\"value\" is missing; write null for a record without a value")?;
     let [headers, partition, timestamp] =
         [headers, partition, timestamp].map(|field| field.filter(|json| *json != "null"));
@@ -85,26 +90,60 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
         key: data("key", key.unwrap_or("null"), is_decoded[0])?,
         value: data("value", value, is_decoded[1])?,
         headers,
-        is_decoded,
+        has_problem: decodings.each_ref().map(|decoding| decoding.has_problem),
+        origins: decodings.map(|decoding| decoding.is_decoded().then_some(decoding.origin)),
         timestamp: timestamp.transpose()?.filter(|timestamp| *timestamp != Timestamp::NONE),
     })
 }
 
-/// The JSON of each of the [`FIELDS`], and whether the key and the value are decoded.
-type Fields<'a> = ([Option<&'a str>; FIELDS.len()], [bool; 2]);
+/// The JSON of each of the [`FIELDS`], and how the key and the value were decoded.
+type Fields<'a> = ([Option<&'a str>; FIELDS.len()], [Decoding; 2]);
 
 fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
-    let (line, mut found) = (str::from_utf8(line).or(Err("it is not UTF-8"))?, [None; FIELDS.len()]);
-    let mut has = [false; OF_DECODING.len()];
-    walk::fields(line, |name, json| {
-        let unknown = || format!("unknown field \"{name}\"; the known fields are {}", FIELDS.join(", "));
-        match OF_DECODING.iter().position(|known| *known == name) {
-            Some(at) => has[at] = true,
-            None => found[FIELDS.iter().position(|known| *known == name).ok_or_else(unknown)?] = Some(json),
+    let line = str::from_utf8(line).or(Err("it is not UTF-8"))?;
+    let mut found = [None; FIELDS.len()];
+    let mut of_key = Decoding::default();
+    let mut of_value = Decoding::default();
+    walk::fields(line, |name, json| match name.split_once('_') {
+        Some(("key", suffix)) => of_key.set(name, suffix, json),
+        Some(("value", suffix)) => of_value.set(name, suffix, json),
+        _ => {
+            let at = FIELDS.iter().position(|known| *known == name).ok_or_else(|| unknown_field(name))?;
+            found[at] = Some(json);
+            Ok(())
+        }
+    })?;
+    Ok((found, [of_key, of_value]))
+}
+
+fn unknown_field(name: &str) -> String {
+    format!("unknown field \"{name}\"; the known fields are {}", FIELDS.join(", "))
+}
+
+/// The fields that [`decoded_line`](crate::decoded_line) adds for a key or a value.
+#[derive(Default)]
+struct Decoding {
+    origin: DataOrigin,
+    has_problem: bool,
+}
+
+impl Decoding {
+    /// Reads the field `name`, which has `suffix` after `key_` or `value_`.
+    fn set(&mut self, name: &str, suffix: &str, json: &str) -> Result<(), String> {
+        let wrong = |error: serde_json::Error| format!("\"{name}\" is not valid: {error}");
+        match suffix {
+            "schema_id" => self.origin.schema_id = serde_json::from_str(json).map_err(wrong)?,
+            "schema_guid" => self.origin.schema_guid = serde_json::from_str(json).map_err(wrong)?,
+            "message" => self.origin.message = serde_json::from_str(json).map_err(wrong)?,
+            "problem" => self.has_problem = true,
+            _ => return Err(unknown_field(name)),
         }
         Ok(())
-    })?;
-    Ok((found, [has[0] && !has[1], has[2] && !has[3]]))
+    }
+
+    fn is_decoded(&self) -> bool {
+        !self.has_problem && self.origin != DataOrigin::default()
+    }
 }
 
 fn list_of_headers(list: &str) -> Result<Vec<Header>, String> {

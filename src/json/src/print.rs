@@ -58,14 +58,19 @@ pub fn delays_json(counts: &TopicDelays) -> Value {
 }
 
 /// The text of a record's object, with the JSON of its key and its value. Their numbers keep all digits. Adds the fields
-/// `key_schema_id`, `key_problem`, `value_schema_id` and `value_problem` where they apply.
+/// `value_schema_id`, `value_schema_guid`, `value_message` and `value_problem` where they apply, and the same for the key.
 pub fn decoded_line(mut record: Value, decoded: &DecodedRecord) -> String {
-    for (name, data) in [("key", &decoded.key), ("value", &decoded.value)] {
-        if let Some(id) = data.as_ref().and_then(|data| data.schema_id) {
-            record[format!("{name}_schema_id")] = json!(id);
+    for (part, data) in [("key", &decoded.key), ("value", &decoded.value)] {
+        let Some(data) = data else { continue };
+        if let Some(id) = data.schema_id {
+            record[format!("{part}_schema_id")] = json!(id);
         }
-        if let Some(data) = data.as_ref().filter(|data| !data.problem.is_empty()) {
-            record[format!("{name}_problem")] = json!(data.problem);
+        let texts =
+            [("schema_guid", &data.schema_guid), ("message", &data.message), ("problem", &data.problem)];
+        for (name, text) in texts {
+            if !text.is_empty() {
+                record[format!("{part}_{name}")] = json!(text);
+            }
         }
     }
     let field = |(name, own): (&String, &Value)| match (name.as_str(), decoded.json()) {

@@ -15,7 +15,7 @@ use tonic::Code;
 const GOOD: &[u8] = b"\0\0\0\0\x01\x02\x02a";
 const CUT: &[u8] = b"\0\0\0\0\x01\x02\x04a";
 
-async fn start(settings: &[(&str, &str)]) -> (Dev, Api, Web) {
+pub(super) async fn start(settings: &[(&str, &str)]) -> (Dev, Api, Web) {
     let web = Web::free();
     let dev = Dev::start_with_variables(vec![("THALWEG_HTTP_LISTEN", web.0.clone())]);
     let api = Api::connect(&dev).await;

@@ -125,6 +125,9 @@ pub struct WorkArgs {
     /// Turn keys and values that name a schema into JSON. With a command, a job fails if its value does not decode
     #[arg(long, env = "THALWEG_QUEUE_DECODE", value_parser = FalseyValueParser::new())]
     pub decode: bool,
+    /// Like --decode, with dates, times and timestamps as ISO 8601 text
+    #[arg(long, env = "THALWEG_QUEUE_ISO_TIMES", value_parser = FalseyValueParser::new())]
+    pub iso_times: bool,
     /// The command to run for each record, with its arguments
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

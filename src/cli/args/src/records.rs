@@ -60,9 +60,9 @@ pub struct ProduceArgs {
     #[arg(value_name = "FILE|-")]
     pub files: Vec<PathBuf>,
     /// Format of the input. lines: each line is a value. json: each line is a record as `consume -o json`
-    /// prints it, and only its "value" is required [default: json if the first line is a complete record of
-    /// that kind, else lines]
-    #[arg(long, env = "THALWEG_INPUT", value_enum, value_name = "lines|json", ignore_case = true, aliases = ["input-format", "format"])]
+    /// prints it, and only its "value" is required. array: each element of a JSON array is a value [default: json
+    /// if the first line is a complete record of that kind, else lines]
+    #[arg(long, env = "THALWEG_INPUT", value_enum, value_name = "lines|json|array", ignore_case = true, aliases = ["input-format", "format"])]
     pub input: Option<InputFormat>,
     /// Text between the key and the value of a line, for example ':' or '\t' for a tab. A line without this
     /// text has no key
@@ -147,16 +147,17 @@ pub struct ProduceArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
 pub struct EncodingArgs {
-    /// Each value is JSON. Encode it with the latest schema of the subject TOPIC-value. Empty lines are ignored
+    /// Each value is JSON, which can span lines. Encode it with the latest schema of the subject TOPIC-value. Records
+    /// of `consume --decode -o json` keep their own schema and message
     #[arg(long, env = "THALWEG_ENCODE", value_parser = FalseyValueParser::new())]
     pub encode: bool,
     /// Encode the values with a schema of this subject
     #[arg(long, env = "THALWEG_SUBJECT", value_name = "SUBJECT")]
     pub subject: Option<String>,
-    /// Encode the values with this version of the subject
+    /// Encode the values with this version of the subject, also those that were decoded with another schema
     #[arg(long, env = "THALWEG_SCHEMA_VERSION", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     pub schema_version: Option<i32>,
-    /// Encode the values as this message of a schema in Protobuf [default: the first one]
+    /// Encode the values as this message of a schema in Protobuf [default: the one that the subject names, or the first]
     #[arg(long, env = "THALWEG_SCHEMA_MESSAGE", value_name = "NAME")]
     pub message: Option<String>,
     /// Each key is JSON. Encode it with the latest schema of the subject TOPIC-key
@@ -165,6 +166,12 @@ pub struct EncodingArgs {
     /// Encode the keys with the latest schema of this subject
     #[arg(long, env = "THALWEG_KEY_SUBJECT", value_name = "SUBJECT")]
     pub key_subject: Option<String>,
+    /// Like --schema-version, for the keys
+    #[arg(long, env = "THALWEG_KEY_SCHEMA_VERSION", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    pub key_schema_version: Option<i32>,
+    /// Like --message, for the keys
+    #[arg(long, env = "THALWEG_KEY_SCHEMA_MESSAGE", value_name = "NAME")]
+    pub key_message: Option<String>,
 }
 
 /// Format of the input of `produce`.
@@ -176,6 +183,8 @@ pub enum InputFormat {
     /// Each line is a record as `consume -o json` prints it
     #[value(aliases = ["jsonl", "ndjson", "json-lines"])]
     Json,
+    /// Each element of a JSON array is a value
+    Array,
 }
 
 /// Arguments of `consume`.
@@ -273,6 +282,9 @@ pub struct ConsumeArgs {
     /// Print keys and values that name a schema as JSON. The filter then sees this JSON
     #[arg(long, env = "THALWEG_DECODE_SCHEMAS", value_parser = FalseyValueParser::new(), conflicts_with = "formatter")]
     pub decode: bool,
+    /// Like --decode, with dates, times and timestamps as ISO 8601 text
+    #[arg(long, env = "THALWEG_ISO_TIMES", value_parser = FalseyValueParser::new(), conflicts_with = "formatter")]
+    pub iso_times: bool,
     /// Decode the records of an internal topic instead of printing their bytes
     #[arg(long, env = "THALWEG_FORMATTER", value_enum, value_name = "F", conflicts_with = "format")]
     pub formatter: Option<Formatter>,

@@ -82,7 +82,7 @@ impl CliError {
             ErrorCode::OffsetConflict => Some("read the records from the expected offset on, and decide again".to_owned()),
             ErrorCode::DelayLimitReached => Some(format!("see what waits: thalweg delayed list {topic}")),
             ErrorCode::InvalidRecord => {
-                Some(format!("correct the record; if the topic validates records against the subjects {topic}-value and {topic}-key, thalweg produce writes JSON for them with --encode and --encode-key"))
+                Some(format!("correct the record; if the topic validates records against the subjects {topic}-value and {topic}-key, thalweg produce writes JSON for them with --encode and --encode-key; for other subjects, add --subject"))
             }
             ErrorCode::IncompatibleFeatureLevel => {
                 Some("see which processes are too old, and raise the level: thalweg cluster features".to_owned())

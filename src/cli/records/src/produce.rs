@@ -1,8 +1,10 @@
 //! `thalweg produce`: writes one record per line of input.
 
 mod encoder;
+mod files;
 mod input;
 mod outcomes;
+mod pieces;
 mod transactions;
 
 use crate::callers_span::callers_span;
@@ -64,7 +66,9 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
     };
     sending.warn_of_ignored_delay(&client).await;
     let progress = progress_bar(&args.files);
-    let mut input = Input::open(&args, &metadata, &progress, Encoder::of(&args, client.admin()))?;
+    let encoder = Encoder::of(&args, client.admin());
+    let layout = pieces::layout(&args, encoder.as_ref()).await?;
+    let mut input = Input::open(&args, &metadata, &progress, encoder, layout)?;
     let sent = match &args.transactional_id {
         None => sending.without_transactions(&client, config, &mut input).await,
         Some(id) => transactions::run(&sending, &client, config, id, &mut input).await,

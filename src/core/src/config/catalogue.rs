@@ -68,6 +68,16 @@ fn unless_negative(number: i64) -> Option<i64> {
 }
 
 const VALIDATION: Kind = Kind::Choice(&["off", "id", "full"]);
+const STRATEGY: Kind = Kind::Choice(&["topic", "record", "topic-record"]);
+/// The strategies as Redpanda and Confluent name them.
+const STRATEGY_CLASS: Kind = Kind::Choice(&[
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+]);
 
 /// The names that Confluent and Redpanda have for the validation. They are not described unless they are set.
 pub static OTHER_NAMES: &[ConfigKey] = &[
@@ -75,6 +85,10 @@ pub static OTHER_NAMES: &[ConfigKey] = &[
     for_values("confluent.value.schema.validation"),
     for_keys("redpanda.key.schema.id.validation"),
     for_values("redpanda.value.schema.id.validation"),
+    key_strategy("confluent.key.subject.name.strategy"),
+    value_strategy("confluent.value.subject.name.strategy"),
+    key_strategy("redpanda.key.subject.name.strategy"),
+    value_strategy("redpanda.value.subject.name.strategy"),
 ];
 
 const fn for_keys(name: &'static str) -> ConfigKey {
@@ -87,6 +101,18 @@ const fn for_values(name: &'static str) -> ConfigKey {
     let set =
         |config: &mut TopicConfig, value: Value| config.value_schema_validation.raise(&value.to_string());
     ConfigKey { doc: "If true, the same as value.schema.validation=id.", set, ..for_keys(name) }
+}
+
+const fn key_strategy(name: &'static str) -> ConfigKey {
+    let doc = "Another name for key.subject.name.strategy.";
+    let set = |config: &mut TopicConfig, value: Value| config.key_subject_strategy.raise(&value.to_string());
+    ConfigKey { name, kind: STRATEGY_CLASS, unit: Unit::None, default: "TopicNameStrategy", doc, set }
+}
+
+const fn value_strategy(name: &'static str) -> ConfigKey {
+    let set =
+        |config: &mut TopicConfig, value: Value| config.value_subject_strategy.raise(&value.to_string());
+    ConfigKey { doc: "Another name for value.subject.name.strategy.", set, ..key_strategy(name) }
 }
 
 macro_rules! catalogue {
@@ -145,7 +171,10 @@ catalogue! {
         "The number of log bytes between two entries of the offset index. A lower value makes lookups more exact and the index larger.";
     "key.schema.validation" VALIDATION, None, "off",
         Word(word) => config { config.key_schema_validation.raise(word) },
-        "Like value.schema.validation, for keys and the subject TOPIC-key.";
+        "Like value.schema.validation, for keys.";
+    "key.subject.name.strategy" STRATEGY, None, "topic",
+        Word(word) => config { config.key_subject_strategy.raise(word) },
+        "Like value.subject.name.strategy, for keys and TOPIC-key.";
     "local.retention.bytes" at_least(-2), Bytes, "-2",
         Int(number) => config { config.local_retention_bytes = LocalLimit::of(number) },
         "With remote.storage.enable, the maximum size of a partition on a broker's disk. Only uploaded segments are deleted for it. -2 takes retention.bytes, and -1 sets no limit.";
@@ -203,6 +232,9 @@ catalogue! {
     "retention.queues.max.bytes" at_least(1), Bytes, "10737418240",
         Int(number) => config { config.retention_queues_max_bytes = number as u64 },
         "The maximum size of the expired records that a partition keeps for retention.queues. When it is exceeded, the oldest segments are deleted, and their jobs count as expired.";
+    "schema.validation.formats" Kind::Bool, None, "false",
+        Bool(flag) => config { config.schema_validation_formats = flag },
+        "Whether full validation also checks the keyword \"format\" of a JSON Schema.";
     "segment.bytes" between(MIN_SEGMENT_BYTES, MAX_I32), Bytes, "1073741824",
         Int(number) => config { config.segment_bytes = number as u64 },
         "The size of a segment file at which the next segment is started. With write.caching, a log that becomes busy can start it earlier.";
@@ -220,7 +252,10 @@ catalogue! {
         "Whether a replica that is not in sync may become the leader if no other replica can. This makes the partition available, but loses acknowledged records.";
     "value.schema.validation" VALIDATION, None, "off",
         Word(word) => config { config.value_schema_validation.raise(word) },
-        "Which values are accepted. \"id\": those that name a schema of the subject TOPIC-value. \"full\": those that also fit this schema. Null is always accepted.";
+        "Which values are accepted. \"id\": those that name a schema of their subject, by default TOPIC-value. \"full\": those that also fit this schema. Null is always accepted.";
+    "value.subject.name.strategy" STRATEGY, None, "topic",
+        Word(word) => config { config.value_subject_strategy.raise(word) },
+        "The subject that validation uses for a value. \"topic\": TOPIC-value. \"record\": the full name of the value's type. \"topic-record\": TOPIC, a hyphen and that name.";
     "write.caching" Kind::Bool, None, "false",
         Bool(flag) => config { config.write_caching = flag },
         "Whether acks=all is answered before the records are fsynced. This is faster, but a power failure of all in-sync replicas at the same time loses records.";

@@ -6,6 +6,7 @@ mod error;
 #[cfg(test)]
 mod tests;
 mod units;
+mod validation;
 mod value;
 mod without_effect;
 
@@ -14,6 +15,7 @@ pub use error::ConfigError;
 pub(crate) use error::echo;
 pub(crate) use units::number_with_unit;
 pub use units::{expand_unit, with_unit};
+pub use validation::{SchemaValidation, SubjectStrategy};
 pub(crate) use value::Value;
 pub use value::{Allowed, Kind, MAX_VALUE_LEN, Unit};
 pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
@@ -22,7 +24,8 @@ use crate::batch::TimestampType;
 use crate::compression::Compression;
 use crate::group::GroupId;
 use crate::metadata::features::{
-    DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
+    DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, SUBJECT_STRATEGIES_LEVEL,
+    TIER_LEVEL, VALIDATION_LEVEL,
 };
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
@@ -87,29 +90,6 @@ impl CleanupPolicy {
     }
 }
 
-/// `key.schema.validation` or `value.schema.validation`: what a key or a value must be, unless it is null.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum SchemaValidation {
-    /// Any bytes.
-    #[default]
-    Off,
-    /// It names a schema of the topic's subject.
-    Id,
-    /// It also fits that schema.
-    Full,
-}
-
-impl SchemaValidation {
-    /// Raises the level to that of a setting. So the strictest of a setting's names counts.
-    fn raise(&mut self, word: &str) {
-        *self = (*self).max(match word {
-            "full" => SchemaValidation::Full,
-            "id" | "true" => SchemaValidation::Id,
-            _ => SchemaValidation::Off,
-        });
-    }
-}
-
 /// `local.retention.ms` or `local.retention.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocalLimit {
@@ -171,6 +151,8 @@ pub struct TopicConfig {
     pub index_interval_bytes: u64,
     /// `key.schema.validation`. Default `off`.
     pub key_schema_validation: SchemaValidation,
+    /// `key.subject.name.strategy`. Default `topic`.
+    pub key_subject_strategy: SubjectStrategy,
     /// `local.retention.bytes`. Default: as `retention.bytes`.
     pub local_retention_bytes: LocalLimit,
     /// `local.retention.ms`. Default: as `retention.ms`.
@@ -209,6 +191,8 @@ pub struct TopicConfig {
     pub retention_queues: Vec<GroupId>,
     /// `retention.queues.max.bytes`. Default 10 GiB.
     pub retention_queues_max_bytes: u64,
+    /// `schema.validation.formats`. Default `false`.
+    pub schema_validation_formats: bool,
     /// `segment.bytes`. Default 1 GiB.
     pub segment_bytes: u64,
     /// `segment.index.bytes`. Default 10 MiB.
@@ -221,6 +205,8 @@ pub struct TopicConfig {
     pub unclean_leader_election_enable: bool,
     /// `value.schema.validation`. Default `off`.
     pub value_schema_validation: SchemaValidation,
+    /// `value.subject.name.strategy`. Default `topic`.
+    pub value_subject_strategy: SubjectStrategy,
     /// `write.caching`. Default false: acks=all waits for fsync.
     pub write_caching: bool,
 }
@@ -247,6 +233,7 @@ impl Default for TopicConfig {
             flush_ms: None,
             index_interval_bytes: 4096,
             key_schema_validation: SchemaValidation::Off,
+            key_subject_strategy: SubjectStrategy::Topic,
             local_retention_bytes: LocalLimit::AsTotal,
             local_retention_ms: LocalLimit::AsTotal,
             max_compaction_lag_ms: None,
@@ -266,12 +253,14 @@ impl Default for TopicConfig {
             retention_ms: Some(7 * DAY_MS),
             retention_queues: Vec::new(),
             retention_queues_max_bytes: 10 << 30,
+            schema_validation_formats: false,
             segment_bytes: 1 << 30,
             segment_index_bytes: 10 << 20,
             segment_jitter_ms: 0,
             segment_ms: 7 * DAY_MS,
             unclean_leader_election_enable: false,
             value_schema_validation: SchemaValidation::Off,
+            value_subject_strategy: SubjectStrategy::Topic,
             write_caching: false,
         }
     }
@@ -370,6 +359,8 @@ pub fn level_of_key(key: &str) -> u16 {
         _ if key.starts_with("retention.queues") => HELD_RETENTION_LEVEL,
         "dedup.window.ms" => MESSAGE_IDS_LEVEL,
         _ if key.starts_with("delay.") => DELAYS_LEVEL,
+        "schema.validation.formats" => SUBJECT_STRATEGIES_LEVEL,
+        _ if key.ends_with(".subject.name.strategy") => SUBJECT_STRATEGIES_LEVEL,
         _ if key.ends_with(".validation") => VALIDATION_LEVEL,
         _ if key.starts_with("remote.") || key.starts_with("local.") => KAFKA_VALUES_LEVEL,
         _ if WITHOUT_EFFECT.iter().any(|one| one.name == key) => KAFKA_VALUES_LEVEL,

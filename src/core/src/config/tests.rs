@@ -19,7 +19,7 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
     }
-    assert_eq!(CATALOGUE.len(), 39);
+    assert_eq!(CATALOGUE.len(), 42);
 }
 
 #[test]
@@ -250,4 +250,20 @@ fn retention_waits_for_a_short_list_of_queues_unless_the_topic_is_compacted() {
     }
     let compacted = overrides(&[("retention.queues", "a"), ("cleanup.policy", "compact,delete")]);
     assert_eq!(TopicConfig::resolve(&compacted), Err(ConfigError::CompactedWithQueues));
+}
+
+#[test]
+fn each_name_of_a_subject_strategy_sets_it() {
+    let class = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
+    for (key, value, expected) in [
+        ("value.subject.name.strategy", "record", SubjectStrategy::Record),
+        ("confluent.value.subject.name.strategy", class, SubjectStrategy::TopicRecord),
+        ("redpanda.value.subject.name.strategy", "RecordNameStrategy", SubjectStrategy::Record),
+    ] {
+        let settings = overrides(&[("value.subject.name.strategy", "topic"), (key, value)]);
+        let config = TopicConfig::resolve(&settings).unwrap();
+        assert_eq!(config.value_subject_strategy, expected);
+        assert_eq!(config.key_subject_strategy, SubjectStrategy::Topic);
+        assert_eq!(level_of(key, value), SUBJECT_STRATEGIES_LEVEL);
+    }
 }

@@ -110,6 +110,9 @@ pub const HELD_RETENTION_LEVEL: u16 = 19;
 /// The first feature level at which ConfigureQueue can add topics to a queue.
 pub const QUEUE_TOPICS_LEVEL: u16 = 19;
 
+/// The first feature level at which validation has subject name strategies, and can check JSON Schema's formats.
+pub const SUBJECT_STRATEGIES_LEVEL: u16 = 19;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",

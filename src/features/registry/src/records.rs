@@ -9,9 +9,10 @@ use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_core::ErrorCode;
+use thalweg_core::metadata::features::SUBJECT_STRATEGIES_LEVEL;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::{Encoder, Missed, RecordReader, Rights};
+use thalweg_schema::{Encoder, Missed, RecordReader, Rights, Times};
 use tokio::sync::Semaphore;
 use tonic_prost::prost::Message;
 
@@ -29,9 +30,15 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::DecodeRecordsResponse, Charge)> {
         Box::pin(async move {
             let _admitted = self.admit(&request)?;
-            let response = self
-                .with_decoder(caller, move |reader, rights| decode_page(reader, rights, &request.records))
+            let mut response = self
+                .with_decoder(caller, move |reader, rights| decode_page(reader, rights, &request))
                 .await?;
+            // An older broker does not take a line with a GUID for a record, and could store it as a value.
+            if self.context.metadata.image().feature_level() < SUBJECT_STRATEGIES_LEVEL {
+                let parts =
+                    response.records.iter_mut().flat_map(|record| [&mut record.key, &mut record.value]);
+                parts.flatten().for_each(|data| data.schema_guid.clear());
+            }
             Ok(self.charged(response))
         })
     }
@@ -112,18 +119,19 @@ impl Schemas {
 fn decode_page(
     reader: &mut RecordReader<'_>,
     rights: &dyn Rights,
-    encoded: &[v1::Record],
+    request: &v1::DecodeRecordsRequest,
 ) -> v1::DecodeRecordsResponse {
     let mut records = Vec::new();
     let mut bytes = 0;
-    for record in encoded {
-        if bytes >= PAGE_BYTES {
+    let times = Times::of_request(request.iso_times);
+    for record in &request.records {
+        if bytes >= PAGE_BYTES || reader.should_pause() {
             break;
         }
         let parts = (record.key.as_deref(), record.value.as_deref());
-        let decoded = reader.decode(rights, parts, || record.stored_headers());
+        let decoded = reader.decode(rights, times, parts, || record.stored_headers());
         bytes += size_of_val(&decoded) + decoded.encoded_len();
         records.push(decoded);
     }
-    v1::DecodeRecordsResponse { records }
+    v1::DecodeRecordsResponse { records, iso_times: request.iso_times }
 }

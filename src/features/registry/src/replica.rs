@@ -16,12 +16,14 @@ use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
 use thalweg_schema::{Registry, is_history};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How long the copy serves schemas by id before it asks for changes.
+/// The age of the copy at which a read by id asks for changes in the background.
+const REFRESH_AFTER: Duration = Duration::from_millis(500);
+/// The age of the copy at which a read by id also waits for these changes.
 const FRESH_FOR: Duration = Duration::from_secs(1);
-/// How long a read by id waits for these changes.
+/// How long it waits.
 const REFRESH_WAIT: Duration = Duration::from_millis(200);
 /// How long the creation of the topic may take.
 const CREATE_WAIT: Duration = Duration::from_secs(20);
@@ -66,8 +68,10 @@ struct State {
     last_proof_begun: u64,
     /// The number of the last read with a proof that has succeeded.
     last_proof_done: u64,
-    /// When a read by id asks for changes again.
-    refresh_at: Option<Instant>,
+    /// When the coordinator was last asked for changes. `None` until the copy is first used.
+    asked_at: Option<Instant>,
+    /// Whether the coordinator has not answered since the last refresh began.
+    is_unanswered: bool,
 }
 
 /// The copy. It is empty until it is first used.
@@ -110,22 +114,36 @@ impl Replica {
     }
 
     /// A state that may lack the changes of the last second, or all since the coordinator has last answered.
+    /// Only the first call after an idle time waits for the coordinator, and only if its last answer has come.
     pub async fn recent(self: &Arc<Self>, caller: &Caller) -> Arc<Snapshot> {
-        let now = Instant::now();
-        let is_due = self.state.lock().refresh_at.take_if(|at| *at <= now).is_some();
-        if is_due {
-            self.state.lock().refresh_at = Some(now + FRESH_FOR);
-            let replica = Arc::clone(self);
-            let caller = caller.clone();
-            let refresh = async move {
-                if let Ok(_reading) = replica.reading.try_acquire() {
-                    let _ = timeout(REFRESH_WAIT, replica.read(&caller, false)).await;
-                }
-                Ok(())
-            };
-            let _ = in_own_task(refresh).await;
+        if let Some(refreshed) = self.refresh_if_due(caller) {
+            let _ = timeout(REFRESH_WAIT, refreshed).await;
         }
         self.last_read()
+    }
+
+    /// Starts to read the changes in the background. Returns the end of that read if the caller should wait for it.
+    fn refresh_if_due(self: &Arc<Self>, caller: &Caller) -> Option<oneshot::Receiver<()>> {
+        let mut state = self.state.lock();
+        let age = state.asked_at?.elapsed();
+        if age < REFRESH_AFTER {
+            return None;
+        }
+        let should_wait = age >= FRESH_FOR && !state.is_unanswered;
+        state.asked_at = Some(Instant::now());
+        state.is_unanswered = true;
+        let (done, refreshed) = oneshot::channel();
+        let replica = Arc::clone(self);
+        let caller = caller.clone();
+        tokio::spawn(async move {
+            if let Ok(_reading) = replica.reading.try_acquire()
+                && let Ok(Ok(())) = timeout(REFRESH_AFTER, replica.read(&caller, false)).await
+            {
+                replica.state.lock().is_unanswered = false;
+            }
+            let _ = done.send(());
+        });
+        should_wait.then_some(refreshed)
     }
 
     /// A state with all changes that were answered before this call.
@@ -149,7 +167,8 @@ impl Replica {
             self.read(caller, true).await?;
             let mut state = self.state.lock();
             state.last_proof_done = state.last_proof_begun;
-            state.refresh_at = Some(Instant::now() + FRESH_FOR);
+            state.asked_at = Some(Instant::now());
+            state.is_unanswered = false;
         }
         Ok(self.last_read())
     }

@@ -4,14 +4,14 @@ use crate::Schemas;
 use crate::copies::SavedRegistry;
 use crate::replica::Snapshot;
 use crate::rights::SubjectRights;
+use crate::workers::{on_worker, with_large_stack};
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::SUBJECT_SUFFIXES;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_proto::ApiError;
-use thalweg_schema::{Change, Draft, Registry, RestoreWarnings, Rights};
+use thalweg_schema::{Change, Draft, Registry, RestoreWarnings, Rights, subjects_of_topic};
 
 /// The most ids that a warning names because one cluster has used them twice.
 const MAX_REUSED_IDS: usize = 20;
@@ -44,7 +44,8 @@ impl Schemas {
             for (owner, topics) in topics {
                 if let Some(saved) = self.load_all(tier, owner).await? {
                     let last_used_id = last_used_id(tier, owner, &saved.registry);
-                    sources.push(Source { saved, required: subjects_of(topics), last_used_id });
+                    let required = self.subjects_of(saved.registry.clone(), topics.clone()).await?;
+                    sources.push(Source { saved, required, last_used_id });
                 }
             }
             // Such a restore needs no coordinator.
@@ -68,6 +69,15 @@ impl Schemas {
         })
     }
 
+    /// The subjects that these topics have in a saved registry.
+    async fn subjects_of(&self, saved: Registry, topics: Vec<String>) -> Result<Vec<String>, ApiError> {
+        let find = move || {
+            let lists = topics.iter().map(|topic| subjects_of_topic(&saved, topic));
+            lists.collect::<Result<Vec<_>, ApiError>>()
+        };
+        Ok(on_worker(&self.decoders, || with_large_stack(find)).await??.concat())
+    }
+
     /// Keeps new schemas from getting the ids that the cluster with the id `owner` has used.
     pub fn reserve_ids<'a>(
         &'a self,
@@ -89,10 +99,6 @@ impl Schemas {
 /// Another cluster may have given out more ids after its last save.
 fn last_used_id(tier: &BrokerTier, owner: &str, saved: &Registry) -> i32 {
     if owner == tier.owner() { saved.highest_id() } else { saved.highest_possible_id() }
-}
-
-fn subjects_of(topics: &[String]) -> Vec<String> {
-    topics.iter().flat_map(|topic| SUBJECT_SUFFIXES.map(|suffix| format!("{topic}{suffix}"))).collect()
 }
 
 fn plan_restore(

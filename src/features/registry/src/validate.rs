@@ -2,21 +2,25 @@
 
 use crate::Schemas;
 use crate::rights::SubjectRights;
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::{Access, Caller};
 use thalweg_cluster_logs::hooks::RecordValidator;
+use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::{BatchError, BatchIter, Header, check_crc};
 use thalweg_core::config::SchemaValidation;
 use thalweg_partition::errors;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::produce_request::Payload;
-use thalweg_schema::{Missed, Part, RecordReader, Refusal};
+use thalweg_schema::{Missed, Part, RecordReader, Refusal, Rule};
 use tokio::time::Instant;
 
 /// The time limit of the calls for one write.
 const CALL_TIME: Duration = Duration::from_secs(30);
+/// The time on a worker after which a write gets no further turn.
+const MAX_WORK_TIME: Duration = Duration::from_secs(20);
 
 /// The reason of a refusal for a caller who is denied the schema.
 const HIDDEN_REASON: &str = "it does not fit the topic's schemas, which the caller has no right to read";
@@ -25,9 +29,17 @@ const HIDDEN_REASON: &str = "it does not fit the topic's schemas, which the call
 #[derive(Clone, Copy)]
 struct Rules<'a> {
     topic: &'a str,
-    of_keys: SchemaValidation,
-    of_values: SchemaValidation,
+    of_keys: Rule,
+    of_values: Rule,
     max_inflated_bytes: usize,
+}
+
+/// How far a reader has checked a write.
+enum Progress {
+    /// The write has this result.
+    Done(Result<(), ApiError>),
+    /// The records before this index are valid. The others need a new reader.
+    PausedAt(usize),
 }
 
 impl RecordValidator for Schemas {
@@ -43,7 +55,10 @@ impl RecordValidator for Schemas {
     ) -> CallFuture<'a, ()> {
         Box::pin(async move {
             match self.rules(topic) {
-                Some(rules) => self.apply(access, rules, payload).await,
+                Some(rules) => self
+                    .apply(access, rules, payload)
+                    .await
+                    .inspect_err(|error| self.count_refusal(topic, error)),
                 None => Ok(()),
             }
         })
@@ -55,9 +70,9 @@ impl Schemas {
     fn rules<'a>(&self, topic: &'a str) -> Option<Rules<'a>> {
         let image = self.context.metadata.image();
         let config = &image.topic(topic)?.config;
-        let of_keys = config.key_schema_validation;
-        let of_values = config.value_schema_validation;
-        if of_keys == SchemaValidation::Off && of_values == SchemaValidation::Off {
+        let of_keys = Rule::of(config, Part::Key);
+        let of_values = Rule::of(config, Part::Value);
+        if of_keys.level == SchemaValidation::Off && of_values.level == SchemaValidation::Off {
             return None;
         }
         let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
@@ -72,51 +87,79 @@ impl Schemas {
         let recent = self.replica.recent(&caller).await;
         let quick = {
             let mut reader = RecordReader::quick(&recent.registry, &self.codecs);
-            let result = rules.check(&mut reader, access, payload);
-            if reader.missed() == Missed::Nothing { result } else { None }
+            let progress = rules.check(&mut reader, access, payload, 0);
+            if reader.missed() == Missed::Nothing { progress } else { Progress::PausedAt(0) }
         };
-        if let Some(result) = quick {
-            return result;
+        match quick {
+            Progress::Done(result) => result,
+            Progress::PausedAt(start) => self.apply_in_turns(&caller, access, rules, payload, start).await,
         }
+    }
+
+    /// Validates the records from `start` on. Between the turns, other writes get the worker.
+    async fn apply_in_turns(
+        &self,
+        caller: &Caller,
+        access: &Access,
+        rules: Rules<'_>,
+        payload: &Payload,
+        mut start: usize,
+    ) -> Result<(), ApiError> {
         let Rules { topic, of_keys, of_values, max_inflated_bytes } = rules;
-        let topic = topic.to_owned();
-        let access = access.clone();
-        let payload = payload.clone();
-        let check = move |reader: &mut RecordReader<'_>| {
-            Rules { topic: &topic, of_keys, of_values, max_inflated_bytes }.check(reader, &access, &payload)
-        };
-        let result = self.with_reader(&caller, &self.validators, check).await?;
-        result.expect("only a quick reader needs more time")
+        let write = Arc::new((topic.to_owned(), access.clone(), payload.clone()));
+        let mut work_time = Duration::ZERO;
+        while work_time < MAX_WORK_TIME {
+            let write = Arc::clone(&write);
+            let turn = move |reader: &mut RecordReader<'_>| {
+                let (topic, access, payload) = &*write;
+                let rules = Rules { topic, of_keys, of_values, max_inflated_bytes };
+                let begun = Instant::now();
+                (rules.check(reader, access, payload, start), begun.elapsed())
+            };
+            let (progress, time) = self.with_reader(caller, &self.validators, turn).await?;
+            match progress {
+                Progress::Done(result) => return result,
+                Progress::PausedAt(next) => start = next,
+            }
+            work_time += time;
+        }
+        let message = format!(
+            "validating the first {start} records has taken more than {MAX_WORK_TIME:?}; send fewer records at once"
+        );
+        Err(ApiError::new(ErrorCode::MessageTooLarge, message))
     }
 }
 
 impl Rules<'_> {
-    /// `None` if the reader needs more time.
+    /// Checks the records from the index `start` on.
     fn check(
         &self,
         reader: &mut RecordReader<'_>,
         access: &Access,
         payload: &Payload,
-    ) -> Option<Result<(), ApiError>> {
+        start: usize,
+    ) -> Progress {
         let first = match payload {
-            Payload::Records(set) => set.records.iter().enumerate().find_map(|(index, record)| {
-                let key = record.key.as_deref();
-                let value = record.value.as_deref();
-                let refusal = self.check_record(reader, key, value, || record.stored_headers()).err()?;
-                Some((index, refusal))
-            }),
-            Payload::RecordBatch(batch) => match self.check_batch(reader, batch) {
+            Payload::Records(set) => {
+                set.records.iter().enumerate().skip(start).find_map(|(index, record)| {
+                    let key = record.key.as_deref();
+                    let value = record.value.as_deref();
+                    let refusal = self.check_record(reader, key, value, || record.stored_headers()).err()?;
+                    Some((index, refusal))
+                })
+            }
+            Payload::RecordBatch(batch) => match self.check_batch(reader, batch, start) {
                 Ok(first) => first,
-                Err(error) => return Some(Err(errors::of_batch(&error, "record_batch"))),
+                Err(error) => return Progress::Done(Err(errors::of_batch(&error, "record_batch"))),
             },
         };
         match first {
-            None => Some(Ok(())),
+            None => Progress::Done(Ok(())),
             Some((index, Refusal::Invalid(why))) => {
                 let why = if reader.may_explain(&SubjectRights(access)) { &why } else { HIDDEN_REASON };
-                Some(Err(ApiError::of_record(index, why)))
+                Progress::Done(Err(ApiError::of_record(index, why)))
             }
-            Some((_, Refusal::NeedsTime)) => None,
+            Some((index, Refusal::NeedsTime)) => Progress::PausedAt(index),
         }
     }
 
@@ -125,11 +168,12 @@ impl Rules<'_> {
         &self,
         reader: &mut RecordReader<'_>,
         bytes: &[u8],
+        start: usize,
     ) -> Result<Option<(usize, Refusal)>, BatchError> {
         // The append refuses all but exactly one batch.
         let Some(batch) = BatchIter::new(bytes).next().transpose()? else { return Ok(None) };
         let first = batch.walk_with_permit(&mut Vec::new(), self.max_inflated_bytes, |records| {
-            for (index, record) in records.enumerate() {
+            for (index, record) in records.enumerate().skip(start) {
                 let record = record?;
                 if let Err(refusal) =
                     self.check_record(reader, record.key, record.value, || record.headers.iter())
@@ -151,6 +195,9 @@ impl Rules<'_> {
         value: Option<&'d [u8]>,
         headers: impl Fn() -> H,
     ) -> Result<(), Refusal> {
+        if reader.should_pause() {
+            return Err(Refusal::NeedsTime);
+        }
         reader.validate((self.topic, self.of_keys), (Part::Key, key), headers())?;
         reader.validate((self.topic, self.of_values), (Part::Value, value), headers())
     }

@@ -7,8 +7,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use thalweg_cluster_logs::decode;
 use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, BatchRef, RecordView};
+use thalweg_filter::Verdict;
 use thalweg_proto::v1;
-use thalweg_schema::{RecordReader, Rights};
+use thalweg_schema::{RecordReader, Rights, Times};
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
@@ -23,7 +24,7 @@ pub struct Matches {
     pub(crate) stopped_at: Option<i64>,
     /// The timestamp of the last record that was searched.
     pub(crate) reached_timestamp_ms: Option<i64>,
-    /// The first record that might have matched if it had decoded.
+    /// The first record that is left out although it might match.
     pub(crate) undecoded: Option<v1::UndecodedRecord>,
 }
 
@@ -36,11 +37,12 @@ pub fn weight(found: &v1::FoundRecord) -> usize {
 pub struct Decoder<'a, 'r> {
     pub reader: &'a mut RecordReader<'r>,
     pub rights: &'a dyn Rights,
+    pub times: Times,
 }
 
 impl Decoder<'_, '_> {
     fn decode(&mut self, record: &RecordView<'_>) -> v1::DecodedRecord {
-        self.reader.decode(self.rights, (record.key, record.value), || record.headers.iter())
+        self.reader.decode(self.rights, self.times, (record.key, record.value), || record.headers.iter())
     }
 }
 
@@ -77,7 +79,8 @@ impl BatchSearch {
             if found.stopped_at.is_some() {
                 break;
             }
-            if Instant::now() >= self.until {
+            let should_pause = decoder.as_ref().is_some_and(|decoder| decoder.reader.should_pause());
+            if should_pause || Instant::now() >= self.until {
                 let boundary = if backwards { batch.header.base_offset } else { batch.header.next_offset() };
                 found.stopped_at = Some(boundary.get());
                 break;
@@ -137,7 +140,7 @@ impl BatchSearch {
         })
     }
 
-    /// Applies the filter. Notes in `found` if the record may only have failed because it does not decode.
+    /// Applies the filter. Notes in `found` if it cannot decide on the record.
     fn is_match(
         &self,
         record: &RecordView<'_>,
@@ -149,10 +152,10 @@ impl BatchSearch {
             Some(decoder) if !filter.is_empty() => Some(decoder.decode(record)),
             _ => None,
         };
-        let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
-        let is_match = filter.matches_decoded((record.key, record.value), json, || record.headers.iter());
-        if !is_match && found.undecoded.is_none() {
-            let problem = decoded.and_then(|decoded| decoded.problem_in(filter.parts()));
+        let verdict = filter.judge((record.key, record.value), decoded.as_ref(), || record.headers.iter());
+        let is_match = verdict == Verdict::Match;
+        if found.undecoded.is_none() {
+            let problem = verdict.into_problem();
             found.undecoded =
                 problem.map(|problem| v1::UndecodedRecord { offset: record.offset.get(), problem });
         }

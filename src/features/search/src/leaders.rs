@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_cluster_logs::peers::failure::Failure;
 use thalweg_cluster_logs::retry::{Leader, PartitionRequest, scatter};
 use thalweg_core::BrokerId;
-use thalweg_core::metadata::features::VALIDATION_LEVEL;
+use thalweg_core::metadata::features::SUBJECT_STRATEGIES_LEVEL;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use thalweg_schema::MAX_JSON_BYTES;
@@ -81,7 +81,8 @@ impl Searches {
             return true;
         }
         let may_read_all_schemas = options.caller.access.reader().is_none_or(|reader| reader.is_super_user);
-        may_read_all_schemas && self.context.metadata.image().feature_level() >= VALIDATION_LEVEL
+        // An older broker ignores `iso_times`, and does not tell the schemas' GUIDs and the messages.
+        may_read_all_schemas && self.context.metadata.image().feature_level() >= SUBJECT_STRATEGIES_LEVEL
     }
 
     /// Sends a search to another broker. `None` if that broker has an older version without Search.

@@ -15,6 +15,7 @@ use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_schema::Times;
 use tokio::time::{Instant, timeout_at};
 
 /// The size of the first chunk of a range. Each further chunk is twice as large as the one before.
@@ -345,5 +346,6 @@ impl RangeSearch<'_> {
 }
 
 fn with_decoding(search: BatchSearch) -> DecodingSearch {
-    Box::new(move |reader, rights| search.run(Some(Decoder { reader, rights })))
+    let times = Times::of_request(search.options.request.iso_times);
+    Box::new(move |reader, rights| search.run(Some(Decoder { reader, rights, times })))
 }

@@ -10,7 +10,7 @@ use crate::body::in_background;
 use crate::credential::bearer;
 use crate::error::HttpError;
 use crate::query::Query;
-use crate::schemas;
+use crate::schemas::Decoding;
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
@@ -22,7 +22,7 @@ use output::{Format, Matches, Output};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_filter::Filter;
+use thalweg_filter::{Filter, Verdict};
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use tokio::time::{Instant, timeout_at};
@@ -71,7 +71,7 @@ struct Reading {
     output: Output,
     filter: Arc<Filter>,
     /// Set if the records are decoded.
-    decoder: Option<Upstream>,
+    decoder: Option<(Decoding, Upstream)>,
     records_left: u64,
     heartbeat: Option<Duration>,
 }
@@ -79,8 +79,8 @@ struct Reading {
 impl Reading {
     /// Starts to read. Returns the first text. An error that is known before any record belongs in the status.
     async fn begin(upstream: Upstream, options: Options) -> Result<(String, Reading), HttpError> {
-        let Options { request, format, filter, decodes, max_records, heartbeat, .. } = options;
-        let decoder = decodes.then(|| upstream.clone());
+        let Options { request, format, filter, decoding, max_records, heartbeat, .. } = options;
+        let decoder = decoding.map(|decoding| (decoding, upstream.clone()));
         let (topic, until_end) = (request.topic.clone(), request.until_end);
         let has_position = request.report_position;
         let mut client = ConsumerServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
@@ -156,7 +156,7 @@ impl Reading {
         let after_gap = message.skipped.as_ref().map_or(0, |gap| gap.next_offset);
         let mut next_offset = message.records.last().map_or(after_gap, |last| last.offset + 1);
         let decoded = match self.decoder.clone() {
-            Some(upstream) => schemas::decode(upstream, &message.records).await?,
+            Some((decoding, upstream)) => decoding.apply(upstream, &message.records).await?,
             None => Vec::new(),
         };
         let decoded = decoded.into_iter().map(Some).chain(std::iter::repeat(None));
@@ -186,17 +186,17 @@ impl Reading {
     }
 }
 
-/// Removes the records that do not match. Returns those among them that might match if they decoded.
+/// Removes the records that do not match. Returns those among them on which the filter cannot decide.
 fn apply_filter(
     filter: &Filter,
     records: &mut Vec<(v1::Record, Option<v1::DecodedRecord>)>,
 ) -> Vec<v1::UndecodedRecord> {
     let mut undecoded = Vec::new();
     records.retain(|(record, decoded)| {
-        let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
         let data = (record.key.as_deref(), record.value.as_deref());
-        let is_match = filter.matches_decoded(data, json, || record.stored_headers());
-        if !is_match && let Some(problem) = decoded.as_ref().and_then(|one| one.problem_in(filter.parts())) {
+        let verdict = filter.judge(data, decoded.as_ref(), || record.stored_headers());
+        let is_match = verdict == Verdict::Match;
+        if let Some(problem) = verdict.into_problem() {
             undecoded.push(v1::UndecodedRecord { offset: record.offset, problem });
         }
         is_match

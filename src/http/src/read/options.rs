@@ -4,6 +4,7 @@ use super::output::{END_ID, Format};
 use super::position;
 use crate::error::HttpError;
 use crate::query::{Query, parse_time};
+use crate::schemas::Decoding;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::ACCEPT;
@@ -19,8 +20,8 @@ pub(crate) struct Options {
     pub(super) request: v1::TailRequest,
     pub(super) format: Format,
     pub(super) filter: Filter,
-    /// Whether keys and values that name a schema become JSON.
-    pub(super) decodes: bool,
+    /// Set if keys and values that name a schema become JSON.
+    pub(super) decoding: Option<Decoding>,
     pub(super) max_records: u64,
     pub(super) heartbeat: Option<Duration>,
     /// The token in the URL. `EventSource` cannot send headers.
@@ -75,7 +76,7 @@ impl Options {
             },
             format: if has_events { Format::Events } else { Format::Lines },
             filter,
-            decodes: query.flag("decode")?.unwrap_or(false),
+            decoding: Decoding::parse(&mut query)?,
             max_records: query.with("max_records", "a whole number from 1 on", positive)?.unwrap_or(u64::MAX),
             heartbeat: heartbeat.map(|seconds| Duration::from_secs(seconds.into())),
             token: query.bytes("access_token")?,

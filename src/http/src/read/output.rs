@@ -47,7 +47,7 @@ pub(super) struct Matches {
     pub(super) skipped: Option<v1::SkippedRecords>,
     /// Each with its JSON, if the caller asks for that.
     pub(super) records: Vec<(v1::Record, Option<v1::DecodedRecord>)>,
-    /// The records that the filter has left out, and that might match if they decoded.
+    /// The records that the filter has left out although they might match.
     pub(super) undecoded: Vec<v1::UndecodedRecord>,
     /// The offset behind the records that were looked at.
     pub(super) next_offset: i64,

@@ -102,7 +102,10 @@ pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
     // Kafka refuses these if a tool copies the defaults to it.
     let is_unknown_to_kafka = |name: &str| {
         matches!(name, "write.caching" | "remote.max.lag.ms")
-            || name.ends_with(".validation")
+            || name.contains(".validation")
+            || name.ends_with(".subject.name.strategy")
+            || name.starts_with("retention.queues")
+            || name.starts_with("dedup.")
             || name.starts_with("delay.")
             || OF_KAFKA_3.contains(&name)
     };

@@ -1,53 +1,21 @@
 //! [`Codecs`]: the schemas that are prepared for data.
 
-use super::framing::Framed;
-use super::{Fault, Steps};
-use crate::compare::Budget;
-use crate::parsed::without_marks;
-use crate::{Registry, avro, json, protobuf};
+use super::codec::Codec;
+use super::turn::Turn;
+use crate::Registry;
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::StoredSchema;
-use thalweg_proto::{ApiError, v1};
 
 /// The most bytes of the prepared schemas' texts, with those that they use.
 const CACHE_BYTES: usize = 16 << 20;
 /// The minimum size with which a schema counts against the limit.
 const MIN_SCHEMA_BYTES: usize = 8 << 10;
 
-/// A schema that is prepared for data.
-pub(super) enum Codec {
-    Avro(Box<avro::Codec>),
-    Protobuf(protobuf::Codec),
-    Json(json::Codec),
-}
-
-impl Codec {
-    /// Checks that the data fits the schema, with no bytes left.
-    pub(super) fn check(&self, data: &Framed<'_>, steps: &mut Steps) -> Result<(), Fault> {
-        match self {
-            Codec::Avro(codec) => codec.check(data.payload(), steps),
-            Codec::Protobuf(codec) => {
-                let (indexes, payload) = data.message()?;
-                codec.check(codec.message_at(&indexes, payload, steps)?, payload, steps)
-            }
-            Codec::Json(codec) => codec.check(data.payload(), steps),
-        }
-    }
-
-    /// The data as JSON in one line.
-    pub(super) fn decode(&self, data: &Framed<'_>, steps: &mut Steps) -> Result<String, Fault> {
-        match self {
-            Codec::Avro(codec) => codec.decode(data.payload(), steps),
-            Codec::Protobuf(codec) => {
-                let (indexes, payload) = data.message()?;
-                codec.decode(codec.message_at(&indexes, payload, steps)?, payload, steps)
-            }
-            Codec::Json(_) => json::Codec::decode(data.payload(), steps),
-        }
-    }
-}
+/// A codec, or why its schema cannot be used. An import keeps schemas that do not parse.
+pub(super) type Prepared = Result<Arc<Codec>, ApiError>;
 
 /// Keeps prepared schemas for all requests. When it is full, it evicts the least recently used ones.
 #[derive(Default)]
@@ -61,7 +29,7 @@ struct Cache {
 
 struct Entry {
     schema: Arc<StoredSchema>,
-    codec: Arc<Codec>,
+    codec: Prepared,
     bytes: usize,
 }
 
@@ -93,42 +61,32 @@ impl Cache {
 
 impl Codecs {
     /// The codec of a schema, if it is prepared.
-    pub(super) fn known(&self, id: i32, stored: &Arc<StoredSchema>) -> Option<Arc<Codec>> {
+    pub(super) fn known(&self, id: i32, stored: &Arc<StoredSchema>) -> Option<Prepared> {
         let mut cache = self.0.lock();
         let entry = cache.by_id.get(&id)?;
         // An import can give the id of a removed schema to another one.
-        Arc::ptr_eq(&entry.schema, stored).then(|| Arc::clone(&entry.codec))
+        Arc::ptr_eq(&entry.schema, stored).then(|| entry.codec.clone())
     }
 
     /// The codec of a schema. This can take seconds.
-    pub(super) fn prepare(
-        &self,
-        registry: &Registry,
-        id: i32,
-        budget: &mut Budget,
-    ) -> Result<Arc<Codec>, ApiError> {
+    pub(super) fn prepare(&self, registry: &Registry, id: i32, turn: &mut Turn) -> Prepared {
         let stored = registry.stored(id)?;
         if let Some(known) = self.known(id, stored) {
-            return Ok(known);
+            return known;
         }
         let schema = stored.schema.as_ref().ok_or_else(|| crate::invalid("the schema is empty"))?;
         let (used, bytes) = registry.used_by(schema)?;
         let bytes = bytes.max(MIN_SCHEMA_BYTES);
-        budget.spend(bytes / 2).map_err(|_| crate::invalid("the records name too many large schemas"))?;
-        let (text, used) = without_marks(&schema.text, &used);
-        let codec = Arc::new(match schema.format() {
-            v1::SchemaFormat::Unspecified | v1::SchemaFormat::Avro => {
-                Codec::Avro(Box::new(avro::Codec::of(text, &used)?))
-            }
-            v1::SchemaFormat::Protobuf => Codec::Protobuf(protobuf::Codec::of(text, &used)?),
-            v1::SchemaFormat::Json => Codec::Json(json::Codec::of(text, &used)?),
-        });
-        let bytes = bytes + if let Codec::Json(codec) = &*codec { codec.weight() } else { 0 };
-        let entry = Entry { schema: Arc::clone(stored), codec: Arc::clone(&codec), bytes };
+        if !turn.admit_schema(bytes) {
+            return Err(crate::invalid("the records name too many large schemas"));
+        }
+        let codec = Codec::of(schema, &used).map(Arc::new);
+        let bytes = bytes + codec.as_deref().map_or(0, Codec::extra_weight);
+        let entry = Entry { schema: Arc::clone(stored), codec: codec.clone(), bytes };
         let removed = self.0.lock().insert(id, entry);
         // Freeing them takes time, so it happens without the lock.
         drop(removed);
-        Ok(codec)
+        codec
     }
 }
 
@@ -137,8 +95,8 @@ mod tests {
     use super::*;
 
     fn entry(bytes: usize) -> Entry {
-        let codec = Codec::Json(json::Codec::of("{}", &[]).unwrap());
-        Entry { schema: Arc::default(), codec: Arc::new(codec), bytes }
+        let codec = Codec::Json(Box::new(crate::json::Codec::of("{}", &[]).unwrap()));
+        Entry { schema: Arc::default(), codec: Ok(Arc::new(codec)), bytes }
     }
 
     #[test]

@@ -1,27 +1,44 @@
 //! [`Encoder`]: turns JSON into keys or values that name a schema.
 
-use super::codecs::{Codec, Codecs};
+use super::codec::{Codec, parse_message_label};
+use super::codecs::Codecs;
 use super::framing::prefix;
-use super::{Fault, MAX_JSON_BYTES, Steps};
-use crate::compare::Budget;
-use crate::{Registry, Rights};
+use super::turn::Turn;
+use super::{Fault, Formats, MAX_JSON_BYTES, Steps};
+use crate::{Registry, Rights, shortened};
 use bytes::Bytes;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
+use thalweg_core::ErrorCode;
 use thalweg_proto::{ApiError, v1};
 
 /// An answer ends with the value that reaches this many bytes.
 const PAGE_BYTES: usize = 2 << 20;
+/// An answer ends when its texts have had this many different origins.
+const PAGE_ORIGINS: usize = 256;
 
-/// Encodes with one version of a subject.
-pub struct Encoder {
+/// Encodes the texts of one request.
+pub struct Encoder<'a> {
+    registry: &'a Registry,
+    codecs: &'a Codecs,
+    request: &'a v1::EncodeValuesRequest,
+    rights: &'a dyn Rights,
+    turn: Turn,
+    response: v1::EncodeValuesResponse,
+}
+
+/// The schema and the message that a text gets.
+struct Target {
     codec: Arc<Codec>,
     /// For Protobuf: the number of the message in the codec.
     message: usize,
     prefix: Vec<u8>,
-    steps: Steps,
+    /// How an error names the schema.
+    label: String,
 }
 
-impl Encoder {
+impl Encoder<'_> {
     /// Serves `EncodeValues`.
     pub fn serve(
         registry: &Registry,
@@ -29,54 +46,159 @@ impl Encoder {
         request: &v1::EncodeValuesRequest,
         rights: &dyn Rights,
     ) -> Result<v1::EncodeValuesResponse, ApiError> {
-        let (subject, version) = (request.subject.clone(), request.version);
-        let wanted = v1::GetSchemaVersionRequest { subject, version, ..Default::default() };
-        let v1::SchemaVersion { id, version, .. } =
-            registry.get_version(&wanted, rights)?.version.unwrap_or_default();
-        registry.check_references_of(id, rights)?;
-        let mut encoder =
-            Encoder::new(codecs.prepare(registry, id, &mut Budget::default())?, id, &request.message)?;
-        let (mut values, mut bytes) = (Vec::new(), 0);
+        let used_origins = !request.origins.is_empty();
+        if used_origins && request.origins.len() != request.json.len() {
+            return Err(ApiError::invalid("origins", "give one origin for each text, or none"));
+        }
+        let response = v1::EncodeValuesResponse { used_origins, ..Default::default() };
+        Encoder { registry, codecs, request, rights, turn: Turn::default(), response }.encode_page()
+    }
+
+    fn encode_page(mut self) -> Result<v1::EncodeValuesResponse, ApiError> {
+        let request = self.request;
+        let no_origin = v1::DataOrigin::default();
+        if request.json.is_empty() {
+            // The answer still tells the version.
+            self.target(0, &no_origin)?;
+        }
+        let mut targets = HashMap::new();
+        let mut bytes = 0;
         for (index, json) in request.json.iter().enumerate() {
-            if bytes >= PAGE_BYTES {
-                break;
-            }
-            let value = encoder.encode(json).map_err(|fault| {
-                let why = format!(
-                    "the JSON does not fit version {version} of subject {:?}: {fault}",
-                    request.subject
-                );
+            let origin = request.origins.get(index).unwrap_or(&no_origin);
+            let target = match targets.entry(origin) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.target(index, origin)?),
+            };
+            let value = self.turn.run(json.len(), |steps| target.encode(json, steps)).map_err(|fault| {
+                let why = format!("the JSON does not fit {}: {fault}", target.label);
                 ApiError::of_record(index, &why).with_field("json")
             })?;
             bytes += size_of::<Bytes>() + value.len();
-            values.push(value);
+            self.response.values.push(value);
+            if bytes >= PAGE_BYTES || targets.len() == PAGE_ORIGINS || self.turn.is_over() {
+                break;
+            }
         }
-        Ok(v1::EncodeValuesResponse { values, id, version })
+        Ok(self.response)
     }
 
-    fn new(codec: Arc<Codec>, id: i32, message: &str) -> Result<Encoder, ApiError> {
+    /// The target of the text at `index`.
+    fn target(&mut self, index: usize, origin: &v1::DataOrigin) -> Result<Target, ApiError> {
+        let (id, label) = if names_schema(origin) {
+            let id = self.original_schema(index, origin)?;
+            (id, format!("the schema with id {id}, from which it was decoded"))
+        } else {
+            let v1::SchemaVersion { id, version, .. } = self.requested_version()?;
+            self.response.id = id;
+            self.response.version = version;
+            (id, format!("version {version} of subject {:?}", self.request.subject))
+        };
+        self.registry.check_references_of(id, self.rights)?;
+        let codec = self.codecs.prepare(self.registry, id, &mut self.turn)?;
         let (message, prefix) = match &*codec {
-            Codec::Protobuf(codec) => {
-                let (number, indexes) =
-                    codec.message_named(message).map_err(|why| ApiError::invalid("message", why))?;
+            Codec::Protobuf(file) => {
+                let (number, indexes) = self.message(index, origin, file)?;
                 (number, prefix(id, Some(&indexes)))
             }
-            _ if message.is_empty() => (0, prefix(id, None)),
+            _ if self.request.message.is_empty() => (0, prefix(id, None)),
             _ => return Err(ApiError::invalid("message", "only a schema in Protobuf has messages")),
         };
-        Ok(Encoder { codec, message, prefix, steps: Steps::default() })
+        Ok(Target { codec, message, prefix, label })
     }
 
-    fn encode(&mut self, json: &[u8]) -> Result<Bytes, Fault> {
-        let (steps, mut out) = (&mut self.steps, self.prefix.clone());
-        steps.allow_for(json.len());
+    fn requested_version(&self) -> Result<v1::SchemaVersion, ApiError> {
+        let wanted = v1::GetSchemaVersionRequest {
+            subject: self.request.subject.clone(),
+            version: self.request.version,
+            ..Default::default()
+        };
+        Ok(self.registry.get_version(&wanted, self.rights)?.version.unwrap_or_default())
+    }
+
+    /// The id in this registry of the schema from which a text was decoded.
+    fn original_schema(&self, index: usize, origin: &v1::DataOrigin) -> Result<i32, ApiError> {
+        let subject = &self.request.subject;
+        let guid = origin.schema_guid.to_ascii_lowercase();
+        let (mut ids, name) = match origin.schema_id {
+            Some(id) if guid.is_empty() => (vec![id], format!("id {id}")),
+            _ => (self.registry.ids_of_guid(&guid).collect(), format!("GUID {}", shortened(&guid, 40))),
+        };
+        // Equal schemas can have several ids.
+        ids.sort_by_key(|id| Some(*id) != origin.schema_id);
+        let lack = match self.requested_version() {
+            Ok(v1::SchemaVersion { version: 2.., .. }) if guid.is_empty() => {
+                let why = format!(
+                    "it names its schema only by {name}, which in another registry can mean another version of \
+                     subject {subject:?}; name the version"
+                );
+                return Err(ApiError::of_record(index, &why).with_field("version"));
+            }
+            Ok(_) => {
+                ids.retain(|id| self.registry.versions_with(*id).any(|(other, _)| **other == **subject));
+                format!("subject {subject:?} does not have")
+            }
+            // The topic's subjects may be named after its records. Only a GUID cannot mean another schema here.
+            Err(error) if error.code == ErrorCode::UnknownSubject && !guid.is_empty() => {
+                "the registry lacks, or the caller may not read".to_owned()
+            }
+            Err(error) => return Err(error),
+        };
+        self.registry.checked_schema(&ids, self.rights).ok_or_else(|| {
+            let why = format!(
+                "it was decoded with the schema with {name}, which {lack}; register that schema, or name a version to \
+                 convert it"
+            );
+            ApiError::of_record(index, &why).with_field("version")
+        })
+    }
+
+    /// The number and the indexes of a text's message.
+    fn message(
+        &self,
+        index: usize,
+        origin: &v1::DataOrigin,
+        file: &crate::protobuf::Codec,
+    ) -> Result<(usize, Vec<usize>), ApiError> {
+        let requested = &self.request.message;
+        let refusal = |why: &str| ApiError::of_record(index, why).with_field("message");
+        if requested.is_empty() && !origin.message.is_empty() {
+            let (name, theirs) = parse_message_label(&origin.message)
+                .ok_or_else(|| refusal("its message indexes are malformed"))?;
+            let (number, ours) = file.message_named(&format!(".{name}")).map_err(|why| refusal(&why))?;
+            return match theirs {
+                None => Ok((number, ours)),
+                Some(theirs) if file.messages_at(&theirs).contains(&Some(number)) => Ok((number, theirs)),
+                Some(_) => Err(refusal("its message has other indexes in this schema; name the message")),
+            };
+        }
+        if requested.is_empty() && names_schema(origin) && !file.has_one_message() {
+            return Err(refusal("it does not tell which message of its schema it is; name the message"));
+        }
+        if requested.is_empty()
+            && let Some(record) = self.request.subject.rsplit('-').next()
+            && !["key", "value"].contains(&record)
+            && let Ok(named_by_subject) = file.message_named(&format!(".{record}"))
+        {
+            return Ok(named_by_subject);
+        }
+        file.message_named(requested).map_err(|why| ApiError::invalid("message", why))
+    }
+}
+
+fn names_schema(origin: &v1::DataOrigin) -> bool {
+    origin.schema_id.is_some() || !origin.schema_guid.is_empty()
+}
+
+impl Target {
+    fn encode(&self, json: &[u8], steps: &mut Steps) -> Result<Bytes, Fault> {
+        let mut out = self.prefix.clone();
         let text =
             str::from_utf8(json).map_err(|_| Fault::new("it is not UTF-8"))?.trim_start_matches('\u{feff}');
         match &*self.codec {
             Codec::Avro(codec) => codec.encode(text, steps, &mut out)?,
             Codec::Protobuf(codec) => codec.encode(self.message, text, steps, &mut out)?,
             Codec::Json(codec) => {
-                codec.check(text.as_bytes(), steps)?;
+                codec.check(text.as_bytes(), Formats::Ignored, steps)?;
                 out.extend_from_slice(text.trim().as_bytes());
             }
         }

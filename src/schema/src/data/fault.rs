@@ -26,6 +26,11 @@ impl Fault {
         Fault::new("the data ends too early")
     }
 
+    /// Whether the fault lies in a field or an item, and not in the value as a whole.
+    pub(crate) fn is_within(&self) -> bool {
+        !self.path.is_empty()
+    }
+
     /// The same fault, seen from the value that has this field.
     pub(crate) fn in_field(self, name: &str) -> Fault {
         Fault { path: format!(".{}{}", shortened(name, 200), self.path), ..self }
@@ -34,11 +39,6 @@ impl Fault {
     /// The same fault, seen from the list that has this item.
     pub(crate) fn in_item(self, index: usize) -> Fault {
         Fault { path: format!("[{index}]{}", self.path), ..self }
-    }
-
-    /// Whether this fault lies deeper in the value than the other one.
-    pub(crate) fn is_deeper(&self, other: &Fault) -> bool {
-        self.path.len() > other.path.len()
     }
 }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The work that a request may still do with data. A step is about one value. A few bytes can stand for many values.
+/// The work that a key or a value may still take. A step is about one value. A few bytes can stand for many values.
 #[derive(Debug)]
 pub(crate) struct Steps {
     left: usize,
@@ -61,11 +61,18 @@ pub(crate) struct Steps {
 
 impl Default for Steps {
     fn default() -> Steps {
-        Steps { left: 2_000_000, is_exceeded: false }
+        Steps::at_most(Steps::BASE)
     }
 }
 
 impl Steps {
+    /// The steps for data of any size.
+    pub(super) const BASE: usize = 2_000_000;
+
+    pub(crate) fn at_most(left: usize) -> Steps {
+        Steps { left, is_exceeded: false }
+    }
+
     /// Allows the further steps for a key or a value of this size.
     pub(crate) fn allow_for(&mut self, bytes: usize) {
         self.left = self.left.saturating_add(1_000 + 32 * bytes);

@@ -51,6 +51,8 @@ impl fmt::Display for SchemaName {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Framed<'a> {
     pub(super) schema: SchemaName,
+    /// The bytes of the whole key or value.
+    pub(super) size: usize,
     /// The bytes after the name.
     rest: &'a [u8],
     /// The data, if the name is in a header.
@@ -76,12 +78,23 @@ impl<'a> Framed<'a> {
             _ => return None,
         };
         // Small numbers in 8 bytes begin so.
-        (schema != SchemaName::Id(0)).then(|| Framed { schema, rest, apart: header.map(|_| data) })
+        (schema != SchemaName::Id(0)).then(|| Framed {
+            schema,
+            size: data.len(),
+            rest,
+            apart: header.map(|_| data),
+        })
     }
 
-    /// The payload in Avro or JSON.
+    /// The payload, if there are no message indexes.
     pub(super) fn payload(&self) -> &'a [u8] {
         self.apart.unwrap_or(self.rest)
+    }
+
+    /// Whether the bytes after the name can be something else than message indexes. The first byte of a message is at
+    /// least 8, because no field has the number 0.
+    pub(super) fn may_lack_indexes(&self) -> bool {
+        self.rest.first().is_none_or(|first| *first >= 8 && self.apart.is_none())
     }
 
     /// The message indexes and the payload in Protobuf. No indexes stand for the first message.

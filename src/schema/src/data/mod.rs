@@ -1,22 +1,27 @@
 //! Keys and values that name a schema: their check, and their conversion to and from JSON.
-//!
-//! Libraries decode and encode. Before that, our own check reads the data, because the libraries neither name the field
-//! of an error nor limit their work.
 
+mod codec;
 mod codecs;
 mod encoder;
 mod fault;
 mod framing;
+mod members;
 mod reader;
+mod subjects;
 #[cfg(test)]
 mod tests;
+mod turn;
+mod validate;
 
 pub use codecs::Codecs;
 pub use encoder::Encoder;
 pub(crate) use fault::{Fault, Steps};
 pub use framing::Part;
 pub(crate) use framing::{varint, zigzag};
-pub use reader::{Missed, RecordReader, Refusal};
+pub(crate) use members::{Members, members};
+pub use reader::{Missed, RecordReader};
+pub use subjects::subjects_of_topic;
+pub use validate::{Refusal, Rule};
 
 use std::io;
 
@@ -27,9 +32,36 @@ pub const STACK_BYTES: usize = 32 << 20;
 /// The most bytes of a key or a value as JSON.
 pub const MAX_JSON_BYTES: usize = 16 << 20;
 /// The most values in a key or a value that is converted. The libraries need memory for each.
-const MAX_VALUES: usize = 1_000_000;
+pub(crate) const MAX_VALUES: usize = 1_000_000;
 /// The bytes of JSON that count as one step.
-const BYTES_OF_STEP: usize = 8;
+pub(crate) const BYTES_OF_STEP: usize = 8;
+
+/// How decoding shows dates, times and timestamps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Times {
+    /// As the format's own JSON has them.
+    #[default]
+    Plain,
+    /// As ISO 8601 text.
+    Iso,
+}
+
+impl Times {
+    /// The form that the field `iso_times` of a request asks for.
+    pub fn of_request(iso_times: bool) -> Times {
+        if iso_times { Times::Iso } else { Times::Plain }
+    }
+}
+
+/// What validation does with the keyword `format` of JSON Schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Formats {
+    /// It is only an annotation.
+    #[default]
+    Ignored,
+    /// A string must have its format.
+    Checked,
+}
 
 /// Collects JSON. A write fails if the text gets too long, or the steps are used up.
 pub(crate) struct JsonOutput<'a> {
@@ -38,6 +70,11 @@ pub(crate) struct JsonOutput<'a> {
 }
 
 impl JsonOutput<'_> {
+    /// For work that writes nothing.
+    pub(crate) fn steps(&mut self) -> &mut Steps {
+        self.steps
+    }
+
     /// Runs `check` and then `print`, and returns what that has written.
     pub(crate) fn collect(
         steps: &mut Steps,

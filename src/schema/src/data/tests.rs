@@ -1,6 +1,9 @@
 //! Records in all formats: their JSON, their validation, and their limits.
 
-use super::{Codecs, Encoder, Part, RecordReader, Refusal};
+mod copies;
+mod validation;
+
+use super::{Codecs, Encoder, Part, RecordReader, Refusal, Rule, Times};
 use crate::{Registry, Rights};
 use serde_json::json;
 use thalweg_core::access::{Operation, Verdict};
@@ -58,7 +61,8 @@ impl Topic {
 
     fn encode_as(&self, message: &str, json: &str) -> Result<Vec<u8>, String> {
         let (subject, json) = ("t-value".to_owned(), vec![json.to_owned().into()]);
-        let request = v1::EncodeValuesRequest { subject, version: None, message: message.into(), json };
+        let request =
+            v1::EncodeValuesRequest { subject, message: message.into(), json, ..Default::default() };
         Ok(Encoder::serve(&self.0, &self.1, &request, &Prefix("")).map_err(|error| error.message)?.values[0]
             .to_vec())
     }
@@ -68,8 +72,9 @@ impl Topic {
     }
 
     fn decode_with(&self, rights: &Prefix, value: &[u8], headers: &[Header<'_>]) -> Result<String, String> {
-        let decoded = RecordReader::new(&self.0, &self.1)
-            .decode(rights, (None, Some(value)), || headers.iter().copied());
+        let decoded =
+            RecordReader::new(&self.0, &self.1)
+                .decode(rights, Times::Plain, (None, Some(value)), || headers.iter().copied());
         let v1::DecodedData { json, problem, .. } = decoded.value.unwrap();
         if problem.is_empty() { Ok(json) } else { Err(problem) }
     }
@@ -80,7 +85,7 @@ impl Topic {
 
     fn validate(&self, level: SchemaValidation, value: &[u8]) -> Result<(), String> {
         let result = RecordReader::new(&self.0, &self.1).validate(
-            ("t", level),
+            ("t", Rule { level, ..Rule::default() }),
             (Part::Value, Some(value)),
             [].into_iter(),
         );
@@ -166,7 +171,7 @@ fn avro_becomes_json_with_exact_numbers_and_back() {
         ["0.00001", "-1500.00000", "0.00000", "0.00012"]
     );
     let number = Topic::of(Avro, r#"["float", "double", "long"]"#);
-    let exact = [r#"{"float":0.1}"#, r#"{"double":16777217.0}"#, r#"{"long":9007199254740993}"#];
+    let exact = [r#"{"double":0.1}"#, r#"{"double":16777217.0}"#, r#"{"long":9007199254740993}"#];
     assert_eq!(["0.1", "16777217", "9007199254740993"].map(|json| number.again(json)), exact);
     let text = Topic::of(Avro, r#""string""#);
     assert_eq!(["a b", "\"a b\"", "12"].map(|json| text.again(json)), ["\"a b\"", "\"a b\"", "\"12\""]);
@@ -253,9 +258,7 @@ fn bytes_that_do_not_fit_are_refused_with_their_field() {
             "field items[1].name: a string is not UTF-8",
         ),
         (&protobuf, b"\x00\x0d\x00\x00\x00\x00", "field order_id: it is encoded as another type"),
-        (&protobuf, b"\x00\x08\x01\x48\x01", "no field with the number 9"),
         (&protobuf, b"\x00\x08\x01\x33", "field note: the data ends too early"),
-        (&protobuf, b"\x00\x08\x01\x2a\x00\x2a\x00", "field extra: it occurs twice"),
         (&protobuf, b"\x02\x08", "no message with the indexes [4]"),
         (&protobuf, b"", "message indexes"),
     ] {
@@ -279,9 +282,8 @@ fn changed_records_decode_if_they_are_valid() {
                 (Ok(()), Ok(json)) => {
                     valid += usize::from(serde_json::from_str::<serde_json::Value>(&json).is_ok())
                 }
-                // JSON has no form for these values.
-                (Ok(()), Err(why))
-                    if ["timestamp", "type url", "' not found"].iter().any(|part| why.contains(part)) => {}
+                // Validation refuses what the schema does not describe, and decoding keeps it.
+                (Err(_), Ok(json)) if json.contains("@unknown") => {}
                 (checked, decoded) => {
                     assert!(checked.is_err() && decoded.is_err(), "{at} {bit}: {checked:?} {decoded:?}")
                 }
@@ -305,10 +307,13 @@ fn json_is_checked_against_its_schema_and_its_references() {
     let spaced = "{ \"prices\": [ {\"cents\": 123456789012345678901234567890, \"id\": \"a\"} ],\r\n \"next\": {\"next\": null} }";
     assert_eq!(topic.again(spaced), spaced.replace([' ', '\r', '\n'], ""));
     for (json, named) in [
-        (r#"{"prices": [{"cents": 1}, {"cents": -1}]}"#, "field prices[1].cents: must be >=0"),
-        (r#"{"next": {"prices": [{}]}}"#, "field next.prices[0]: missing properties 'cents'"),
+        (r#"{"prices": [{"cents": 1}, {"cents": -1}]}"#, "field prices[1].cents: it must be at least 0"),
+        (r#"{"next": {"prices": [{}]}}"#, "field next.prices[0].cents: it is missing"),
         (r#"{"prices": [{"cents": 1, "id": "a b"}]}"#, "field prices[0].id"),
-        (r#"{"prices": [{"cents": 1, "a": 1, "b": 1}]}"#, "field prices[0]: maximum 2"),
+        (
+            r#"{"prices": [{"cents": 1, "a": 1, "b": 1}]}"#,
+            "field prices[0]: the number of its fields must be at most 2",
+        ),
         (r#"{"other": 1}"#, "other"),
         (r#"{"next": 1, "next": null}"#, "the same name"),
         ("{", "not JSON"),
@@ -322,7 +327,7 @@ fn json_is_checked_against_its_schema_and_its_references() {
     assert_names(price.encode("[1.001]"), "multipleOf");
     assert_names(price.encode(r#"{"half": 0.2}"#), "field half");
     let looking_ahead = Topic::of(Json, r#"{"pattern": "(?=a)"}"#);
-    assert_names(looking_ahead.encode("1"), "looks around");
+    assert_names(looking_ahead.encode(r#""b""#), "does not match");
     assert_eq!(looking_ahead.decode(&framed(b" \"a \\\" b\" ")).unwrap(), r#""a \" b""#);
 }
 
@@ -348,7 +353,7 @@ fn an_id_must_be_in_the_subject_and_not_deleted() {
     let (empty, mut quick) = (Codecs::default(), None);
     let mut validate = |data| {
         quick.get_or_insert(RecordReader::quick(&topic.0, &empty)).validate(
-            ("t", Full),
+            ("t", Rule { level: Full, ..Rule::default() }),
             (Part::Value, data),
             [].into_iter(),
         )
@@ -423,9 +428,5 @@ fn small_records_that_stand_for_much_work_are_refused() {
     let levels =
         serde_json::Map::from_iter((0..25).map(twice).chain([("25".to_owned(), json!({"type": "null"}))]));
     let dependent = json!({"dependentSchemas": {"a": {"$ref": "#/$defs/0"}}, "dependencies": {"a": true}, "$defs": levels});
-    assert_names(Topic::of(Json, &dependent.to_string()).encode(r#"{"a": 1}"#), "steps");
-    let lists = serde_json::Value::from_iter((0..20_000).map(|number| [number]));
-    assert_names(Topic::of(Json, r#"{"uniqueItems": true}"#).encode(&lists.to_string()), "steps");
-    let patterns = json!({"allOf": vec![json!({"pattern": "[^a]{2000}"}); 5]});
-    assert_names(Topic::of(Json, &patterns.to_string()).encode("1"), "too large patterns");
+    assert_names(Topic::of(Json, &dependent.to_string()).encode(r#"{"a": 1}"#), "too complex");
 }

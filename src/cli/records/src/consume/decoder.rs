@@ -15,14 +15,15 @@ const RETRIES: usize = 9;
 /// Yields the JSON of a chunk's records, in their order.
 pub struct Decoder<'a> {
     admin: &'a Admin,
+    iso_times: bool,
     records: ChunkRecords<'a>,
     decoded: std::vec::IntoIter<proto::DecodedRecord>,
 }
 
 impl<'a> Decoder<'a> {
     /// A decoder for these records.
-    pub fn new(admin: &'a Admin, records: ChunkRecords<'a>) -> Decoder<'a> {
-        Decoder { admin, records, decoded: Vec::new().into_iter() }
+    pub fn new(admin: &'a Admin, iso_times: bool, records: ChunkRecords<'a>) -> Decoder<'a> {
+        Decoder { admin, iso_times, records, decoded: Vec::new().into_iter() }
     }
 
     /// The JSON of the next record. Blocks the thread.
@@ -40,7 +41,8 @@ impl<'a> Decoder<'a> {
                 bytes += key.iter().chain(&value).map(Bytes::len).sum::<usize>();
                 ahead.push(proto::Record { key, value, headers: headers.collect(), ..Default::default() });
             }
-            let decoding = decode_records(&ahead, |request| decode_with_retries(admin, request));
+            let decoding =
+                decode_records(&ahead, self.iso_times, |request| decode_with_retries(admin, request));
             self.decoded =
                 Handle::current().block_on(decoding).map_err(|error| refused(error, None))?.into_iter();
         }

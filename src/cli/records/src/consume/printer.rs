@@ -3,6 +3,7 @@
 use super::decoder::Decoder;
 use super::offsets;
 use serde_json::json;
+use std::collections::HashSet;
 use std::io::{self, BufWriter, Write};
 use std::time::{Duration, Instant};
 use thalweg_cli_args::records::{ConsumeArgs, Formatter, IsolationArg};
@@ -13,7 +14,7 @@ use thalweg_client::proto::DecodedRecord;
 use thalweg_client::{Admin, Chunk, Client};
 use thalweg_core::Offset;
 use thalweg_core::batch::RecordView;
-use thalweg_filter::Filter;
+use thalweg_filter::{Filter, Verdict};
 use thalweg_json::{decoded_line, record_json};
 use tokio::task::block_in_place;
 
@@ -42,8 +43,11 @@ pub struct Printer {
     out: BufWriter<io::Stdout>,
     style: Style,
     filter: Filter,
+    /// The texts of [`Verdict::Open`] that were reported. A filter has only a few.
+    open_conditions: HashSet<String>,
     /// Set with `--decode`.
     decodes_with: Option<Admin>,
+    iso_times: bool,
     left: Option<u64>,
     printed: u64,
     /// Whether to warn at the first record of a transaction. JSON output may be written to a topic again.
@@ -67,9 +71,11 @@ impl Printer {
             out: BufWriter::with_capacity(BUFFER, io::stdout()),
             style,
             filter: args.filter.clone().unwrap_or_default(),
-            decodes_with: args.decode.then(|| client.admin()),
+            decodes_with: (args.decode || args.iso_times).then(|| client.admin()),
+            iso_times: args.iso_times,
             left: args.max_records,
             printed: 0,
+            open_conditions: HashSet::new(),
         }
     }
 
@@ -85,15 +91,9 @@ impl Printer {
         record: &RecordView<'_>,
         decoded: Option<&DecodedRecord>,
     ) -> Result<Next, CliError> {
-        let json = decoded.map(DecodedRecord::json).unwrap_or_default();
-        if !self.filter.matches_decoded((record.key, record.value), json, || record.headers.iter()) {
-            if let Some(problem) = decoded.and_then(|decoded| decoded.problem_in(self.filter.parts())) {
-                let place = format!("{}/{}@{}", chunk.topic, chunk.partition, record.offset);
-                eprintln!(
-                    "warning: {place} is left out, but might match; {}",
-                    problem.replace(char::is_control, " ")
-                );
-            }
+        let verdict = self.filter.judge((record.key, record.value), decoded, || record.headers.iter());
+        if verdict != Verdict::Match {
+            self.warn_of_left_out(chunk, record.offset, verdict);
             return Ok(self.next());
         }
         self.write(&chunk.topic, chunk.partition.get(), record, decoded).map_err(CliError::output)?;
@@ -102,6 +102,23 @@ impl Printer {
             *left = left.saturating_sub(1);
         }
         Ok(self.next())
+    }
+
+    /// Warns if a record that is not printed might match the filter.
+    fn warn_of_left_out(&mut self, chunk: &Chunk, offset: Offset, verdict: Verdict) {
+        let (what, problem) = match verdict {
+            Verdict::Undecoded(problem) => ("is", problem),
+            Verdict::Open(problem) if !self.open_conditions.contains(&problem) => {
+                self.open_conditions.insert(problem.clone());
+                ("and all records like it are", problem)
+            }
+            _ => return,
+        };
+        let place = format!("{}/{}@{offset}", chunk.topic, chunk.partition);
+        eprintln!(
+            "warning: {place} {what} left out, but might match; {}",
+            problem.replace(char::is_control, " ")
+        );
     }
 
     /// Fails if fewer records than `--min-records` were printed.
@@ -150,7 +167,8 @@ impl Printer {
             let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());
             let (mut records, admin, mut ahead) =
                 (chunk.records(scratch), self.decodes_with.clone(), Vec::new());
-            let mut decoder = admin.as_ref().map(|admin| Decoder::new(admin, chunk.records(&mut ahead)));
+            let mut decoder =
+                admin.as_ref().map(|admin| Decoder::new(admin, self.iso_times, chunk.records(&mut ahead)));
             while let Some(record) = records.next_record() {
                 let record = record.map_err(CliError::failed)?;
                 if record.offset >= end {

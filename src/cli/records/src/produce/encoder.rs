@@ -1,76 +1,114 @@
 //! [`Encoder`]: has a broker encode JSON with the schemas of subjects.
 
 use bytes::Bytes;
-use thalweg_cli_args::records::{EncodingArgs, ProduceArgs};
+use thalweg_cli_args::records::ProduceArgs;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::hints::schema_error;
-use thalweg_client::{Admin, proto};
-use thalweg_proto::schema_calls::encode_values;
+use thalweg_client::{Admin, ClientError, proto};
+use thalweg_proto::schema_calls::{JsonText, TextEncoder};
 
 /// The key and the value of a record.
-pub type Parts = [Option<Bytes>; 2];
+pub type Parts<T> = [Option<T>; 2];
 
 /// Encodes keys, values or both.
 pub struct Encoder {
     admin: Admin,
-    /// The schemas of the keys and of the values. `None`: they stay as they are.
-    with: [Option<proto::EncodeValuesRequest>; 2],
+    /// `None`: that part stays as it is.
+    encoders: Parts<TextEncoder>,
 }
 
 impl Encoder {
     /// `None` if the arguments ask for no encoding.
     pub fn of(args: &ProduceArgs, admin: Admin) -> Option<Encoder> {
-        let EncodingArgs { encode, subject, schema_version, message, encode_key, key_subject } =
-            &args.encoding;
-        let request = |subject: &Option<String>, part| proto::EncodeValuesRequest {
-            subject: subject.clone().unwrap_or_else(|| format!("{}-{part}", args.topic)),
-            ..Default::default()
-        };
-        let key = (*encode_key || key_subject.is_some()).then(|| request(key_subject, "key"));
-        let value =
-            (*encode || subject.is_some() || schema_version.is_some() || message.is_some()).then(|| {
-                let message = message.clone().unwrap_or_default();
-                proto::EncodeValuesRequest { version: *schema_version, message, ..request(subject, "value") }
-            });
-        (key.is_some() || value.is_some()).then_some(Encoder { admin, with: [key, value] })
+        let encoder =
+            |part, encode: bool, subject: &Option<String>, version: Option<i32>, message: &Option<String>| {
+                let is_wanted = encode || subject.is_some() || version.is_some() || message.is_some();
+                let template = proto::EncodeValuesRequest {
+                    subject: subject.clone().unwrap_or_else(|| format!("{}-{part}", args.topic)),
+                    version,
+                    message: message.clone().unwrap_or_default(),
+                    ..Default::default()
+                };
+                is_wanted.then(|| TextEncoder::new(template))
+            };
+        let flags = &args.encoding;
+        let key = encoder(
+            "key",
+            flags.encode_key,
+            &flags.key_subject,
+            flags.key_schema_version,
+            &flags.key_message,
+        );
+        let value = encoder("value", flags.encode, &flags.subject, flags.schema_version, &flags.message);
+        (key.is_some() || value.is_some()).then_some(Encoder { admin, encoders: [key, value] })
     }
 
     /// Whether the keys and the values are encoded.
     pub fn parts(&self) -> [bool; 2] {
-        self.with.each_ref().map(Option::is_some)
+        self.encoders.each_ref().map(Option::is_some)
     }
 
-    /// Replaces the JSON in the records. `place_of` names a record for people.
+    /// The schema of new values. `None` if the registry refuses: the first value that needs it reports that.
+    pub async fn value_schema(&self, version: Option<i32>) -> Result<Option<proto::Schema>, CliError> {
+        let [_, Some(encoder)] = &self.encoders else { return Ok(None) };
+        let subject = encoder.subject().to_owned();
+        let request = proto::GetSchemaVersionRequest { subject, version, ..Default::default() };
+        match self.admin.get_schema_version(&request).await {
+            Ok(response) => Ok(response.version.and_then(|version| version.schema)),
+            Err(error) if error.retriable() => Err(schema_error(error)),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// The keys and values to write. `place_of` names a record for people.
     pub async fn encode(
         &mut self,
-        records: &mut [Parts],
+        records: &[Parts<JsonText>],
         place_of: impl Fn(usize) -> String,
-    ) -> Result<(), CliError> {
+    ) -> Result<Vec<Parts<Bytes>>, CliError> {
         let admin = &self.admin;
-        for (part, with) in self.with.iter_mut().enumerate() {
-            let Some(with) = with else { continue };
+        let unchanged = |text: &Option<JsonText>| text.as_ref().map(|text| text.json.clone());
+        let mut written = Vec::from_iter(records.iter().map(|parts| parts.each_ref().map(unchanged)));
+        for (part, encoder) in self.encoders.iter_mut().enumerate() {
+            let Some(encoder) = encoder else { continue };
             let (indexes, texts): (Vec<_>, Vec<_>) = records
                 .iter()
                 .enumerate()
                 .filter_map(|(index, parts)| Some(index).zip(parts[part].clone()))
                 .unzip();
-            let encoded =
-                encode_values(with, &texts, |request| async move { admin.encode_values(&request).await })
-                    .await;
-            let encoded = encoded.map_err(|(first, error)| {
-                let record = error.api_error().and_then(|error| error.record());
-                match record.and_then(|(index, why)| indexes.get(first + index).zip(Some(why))) {
-                    Some((index, why)) => CliError::failed(format_args!(
-                        "the {} in {}: {why}",
-                        ["key", "value"][part],
-                        place_of(*index)
-                    ))
-                    .with_hint(format!("see the schema: thalweg schema show {}", with.subject)),
-                    None => schema_error(error),
-                }
+            let call = |request| async move { admin.encode_values(&request).await };
+            let encoded = encoder.encode(&texts, call).await.map_err(|(first, error)| {
+                let find =
+                    |index: usize| Some((place_of(*indexes.get(first + index)?), &texts[first + index]));
+                record_error(&error, part, encoder.subject(), find).unwrap_or_else(|| schema_error(error))
             })?;
-            indexes.into_iter().zip(encoded).for_each(|(index, bytes)| records[index][part] = Some(bytes));
+            for (index, bytes) in indexes.into_iter().zip(encoded) {
+                written[index][part] = Some(bytes);
+            }
         }
-        Ok(())
+        Ok(written)
     }
+}
+
+/// The error for people, if it concerns one text. `find` gives the place and the text for an index in the request.
+fn record_error<'t>(
+    error: &ClientError,
+    part: usize,
+    subject: &str,
+    find: impl FnOnce(usize) -> Option<(String, &'t JsonText)>,
+) -> Option<CliError> {
+    let error = error.api_error()?;
+    let (index, why) = error.record()?;
+    let (place, text) = find(index)?;
+    let (name, flag) = [("key", "--key-"), ("value", "--")][part];
+    let show = format!("see the schema: thalweg schema show {subject}");
+    let hint = match error.field.as_deref() {
+        Some("version") => format!("{flag}schema-version N converts all {name}s to that version"),
+        Some("message") => format!("{flag}message NAME makes all {name}s that message"),
+        _ if name == "value" && text.json.starts_with(b"[") => {
+            format!("if each element is a record, add --input array; otherwise {show}")
+        }
+        _ => show,
+    };
+    Some(CliError::failed(format_args!("the {name} in {place}: {why}")).with_hint(hint))
 }

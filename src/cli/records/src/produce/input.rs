@@ -1,27 +1,24 @@
 //! Reads the records of `produce` from files and standard input.
 
-use super::encoder::Encoder;
-use crate::lines::LineSplitter;
+use super::encoder::{Encoder, Parts};
+use super::files::{Chunk, file_names, read_chunks};
+use super::pieces::Pieces;
 use bytes::Bytes;
 use indicatif::ProgressBar;
+use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_cli_args::records::{InputFormat, ProduceArgs};
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Header, ProducerRecord, TopicMetadata, message_id};
 use thalweg_core::message_id::{numbered, requested};
 use thalweg_core::partitioner::partition_for_key;
+use thalweg_json::split::{BrokenArray, Layout, Piece};
 use thalweg_json::{Exported, is_export};
+use thalweg_proto::schema_calls::JsonText;
 use tokio::sync::mpsc;
 
-/// Size of one read, in bytes.
-const CHUNK_BYTES: usize = 256 * 1024;
-/// Maximum number of chunks between the reader and the producer.
-const CHUNK_QUEUE: usize = 4;
 /// Maximum number of bytes that JSON adds to an exported record.
 const JSON_OVERHEAD: usize = 4096;
 
@@ -31,9 +28,10 @@ pub struct Input<'a> {
     topic: &'a TopicMetadata,
     progress: &'a ProgressBar,
     chunks: mpsc::Receiver<Result<Chunk, CliError>>,
-    splitter: LineSplitter,
-    /// The complete lines of the last chunk.
-    lines: std::vec::IntoIter<Vec<u8>>,
+    layout: Option<Layout>,
+    splitter: Pieces,
+    /// The complete pieces of the last chunk.
+    lines: std::vec::IntoIter<Piece>,
     /// Whether the last chunk was the end of a file.
     end_of_file: bool,
     files: std::vec::IntoIter<String>,
@@ -78,6 +76,7 @@ impl<'a> Input<'a> {
         topic: &'a TopicMetadata,
         progress: &'a ProgressBar,
         encoder: Option<Encoder>,
+        layout: Option<Layout>,
     ) -> Result<Input<'a>, CliError> {
         let (chunks, only) = match args.null_value && args.key.is_some() {
             true => (
@@ -88,22 +87,21 @@ impl<'a> Input<'a> {
         };
         let mut files = file_names(&args.files);
         let parser = LineParser::new(args, files.next().unwrap_or_default());
-        let (splitter, lines) = (LineSplitter::default(), Vec::new().into_iter());
-        let (end_of_file, unencoded, encoded) = (false, Vec::new(), Vec::new().into_iter());
         Ok(Input {
             args,
             topic,
             progress,
             chunks,
-            splitter,
-            lines,
-            end_of_file,
+            layout,
+            splitter: Pieces::new(layout),
+            lines: Vec::new().into_iter(),
+            end_of_file: false,
             files,
             parser,
             only,
             encoder,
-            unencoded,
-            encoded,
+            unencoded: Vec::new(),
+            encoded: Vec::new().into_iter(),
             count: 0,
         })
     }
@@ -140,16 +138,12 @@ impl<'a> Input<'a> {
 
     /// Encodes the records that wait. Cancel safe.
     async fn encode(&mut self) -> Result<(), CliError> {
-        let parts = self.unencoded.iter().map(|record| self.to_send(record, &[]));
-        let mut parts = Vec::from_iter(
-            parts.map(|sent| [sent.key, sent.value].map(|part| part.map(Bytes::copy_from_slice))),
-        );
-        if let Some(encoder) = &mut self.encoder {
-            let place_of = |index: usize| {
-                self.unencoded[index].place().map_or("the arguments".to_owned(), ToString::to_string)
-            };
-            encoder.encode(&mut parts, place_of).await?;
-        }
+        let texts = Vec::from_iter(self.unencoded.iter().map(|record| self.texts_of(record)));
+        let Some(encoder) = &mut self.encoder else { return Ok(()) };
+        let place_of = |index: usize| {
+            self.unencoded[index].place().map_or("the arguments".to_owned(), ToString::to_string)
+        };
+        let parts = encoder.encode(&texts, place_of).await?;
         let with_parts = |(record, parts): (InputRecord, [Option<Bytes>; 2])| {
             let [key, value] = parts.map(|part| part.map(Vec::from));
             let exported = Some(Exported { key, value, ..record.exported.unwrap_or_default() });
@@ -157,6 +151,16 @@ impl<'a> Input<'a> {
         };
         self.encoded = Vec::from_iter(self.unencoded.drain(..).zip(parts).map(with_parts)).into_iter();
         Ok(())
+    }
+
+    /// The key and the value of a record, for the encoder.
+    fn texts_of(&self, record: &InputRecord) -> Parts<JsonText> {
+        let ProducerRecord { key, value, .. } = self.to_send(record, &[]);
+        let origins = record.exported.as_ref().map(|exported| exported.origins.clone());
+        let [key_origin, value_origin] = origins.unwrap_or_default();
+        [(key, key_origin), (value, value_origin)].map(|(json, origin)| {
+            Some(JsonText { json: Bytes::copy_from_slice(json?), origin: origin.unwrap_or_default() })
+        })
     }
 
     async fn next_unencoded(&mut self) -> Result<Option<InputRecord>, CliError> {
@@ -169,30 +173,38 @@ impl<'a> Input<'a> {
                     return Ok(Some(record));
                 }
             }
-            if self.splitter.pending() > self.parser.max_line_bytes() {
-                self.parser.place.line += 1;
-                return Err(self.parser.too_long());
+            let (line, pending_bytes) = self.splitter.pending();
+            if pending_bytes > self.parser.max_line_bytes() {
+                self.parser.place.line = line;
+                return Err(self.too_long());
             }
             if std::mem::take(&mut self.end_of_file) {
                 self.parser = LineParser::new(self.args, self.files.next().unwrap_or_default());
+                self.splitter = Pieces::new(self.layout);
             }
             let Some(chunk) = self.chunks.recv().await else { return Ok(None) };
             let chunk = chunk?;
             self.progress.inc(chunk.bytes.len() as u64);
-            let mut lines = Vec::new();
-            let Ok(()) = self.splitter.push::<std::convert::Infallible>(&chunk.bytes, |line| {
-                lines.push(line.to_vec());
-                Ok(())
-            });
-            if chunk.end_of_file {
-                lines.extend(std::mem::take(&mut self.splitter).finish());
-            }
-            (self.lines, self.end_of_file) = (lines.into_iter(), chunk.end_of_file);
+            self.lines = self.splitter.push(&chunk).into_iter();
+            self.end_of_file = chunk.end_of_file;
         }
     }
 
-    /// Parses a line. `None` if it has no record.
-    fn parse(&mut self, mut line: Vec<u8>) -> Result<Option<InputRecord>, CliError> {
+    /// The error for a piece that has not ended within the limit.
+    fn too_long(&self) -> CliError {
+        let error = self.parser.too_long();
+        match self.layout {
+            Some(Layout::Values | Layout::Elements) => {
+                error.with_detail(", or its JSON lacks a closing bracket")
+            }
+            Some(Layout::Lines) | None => error,
+        }
+    }
+
+    /// Parses a piece of a file. `None` if it has no record.
+    fn parse(&mut self, piece: Piece) -> Result<Option<InputRecord>, CliError> {
+        self.parser.place.line = piece.line;
+        let mut line = piece.bytes.map_err(|why| self.parser.broken_array(why))?;
         let mark = line.len() - self.parser.without_mark(&line).len();
         line.drain(..mark);
         let is_encoded @ [_, is_json] = self.encoder.as_ref().map(Encoder::parts).unwrap_or_default();
@@ -202,16 +214,14 @@ impl<'a> Input<'a> {
                 return Ok(None);
             }
             InputFormat::Lines => None,
+            InputFormat::Array => {
+                self.parser.check_json(&line)?;
+                None
+            }
             InputFormat::Json => Some(self.parser.exported(&line)?),
         };
-        if let Some(part) = (0..2)
-            .find(|part| exported.as_ref().is_some_and(|one| one.is_decoded[*part]) && !is_encoded[*part])
-        {
-            let (name, flag) = [("key", "--encode-key"), ("value", "--encode")][part];
-            let error = CliError::failed(format_args!("the {name} in {} is decoded", self.parser.place));
-            return Err(error.with_hint(format!(
-                "add {flag}; or export the records without --decode, for an exact copy"
-            )));
+        if let Some(exported) = &exported {
+            self.parser.check_encoding(exported, is_encoded)?;
         }
         // The whole line is a key, and a line of Windows ends with `\r\n`.
         if self.args.null_value && line.ends_with(b"\r") {
@@ -304,7 +314,6 @@ impl LineParser {
 
     /// Returns the format of the next line.
     fn format_of(&mut self, line: &[u8]) -> InputFormat {
-        self.place.line += 1;
         *self.format.get_or_insert_with(|| {
             if is_export(line) {
                 return InputFormat::Json;
@@ -319,9 +328,42 @@ impl LineParser {
     /// Removes a byte-order mark from the beginning of a file with exported records or with keys. Some editors
     /// and shells add it.
     fn without_mark<'a>(&self, line: &'a [u8]) -> &'a [u8] {
-        let rest = line.strip_prefix(b"\xef\xbb\xbf").filter(|_| self.place.line == 0);
-        rest.filter(|rest| self.has_keys || self.format == Some(InputFormat::Json) || is_export(rest))
-            .unwrap_or(line)
+        match line.strip_prefix(b"\xef\xbb\xbf") {
+            Some(rest) if self.place.line == 1 && (self.has_keys || is_export(rest)) => rest,
+            _ => line,
+        }
+    }
+
+    /// Checks that a decoded key or value is encoded again, and that one whose decoding has failed is not.
+    fn check_encoding(&self, exported: &Exported, is_encoded: [bool; 2]) -> Result<(), CliError> {
+        for (part, (name, flag)) in [("key", "--encode-key"), ("value", "--encode")].into_iter().enumerate() {
+            let (why, remedy) = match is_encoded[part] {
+                false if exported.origins[part].is_some() => ("is decoded", format!("add {flag}")),
+                true if exported.has_problem[part] => ("has not decoded", "leave this record out".to_owned()),
+                _ => continue,
+            };
+            let error = CliError::failed(format_args!("the {name} in {} {why}", self.place));
+            return Err(error
+                .with_hint(format!("{remedy}; or export the records without --decode, for an exact copy")));
+        }
+        Ok(())
+    }
+
+    fn check_json(&self, element: &[u8]) -> Result<(), CliError> {
+        match serde_json::from_slice::<&RawValue>(element) {
+            Ok(_) => Ok(()),
+            Err(why) => {
+                Err(CliError::failed(format_args!("the element in {} is not JSON: {why}", self.place)))
+            }
+        }
+    }
+
+    fn broken_array(&self, why: BrokenArray) -> CliError {
+        let why = match why {
+            BrokenArray::Comma => "an array needs one comma between its elements, and no other",
+            BrokenArray::NotClosed => "the input ends inside an array",
+        };
+        CliError::failed(format_args!("{}: {why}", self.place))
     }
 
     fn exported(&self, line: &[u8]) -> Result<Exported, CliError> {
@@ -337,7 +379,7 @@ impl LineParser {
     /// Maximum length of a line in bytes. In JSON, one byte can take up to six.
     fn max_line_bytes(&self) -> usize {
         match self.format {
-            Some(InputFormat::Lines) => self.max_request_size,
+            Some(InputFormat::Lines | InputFormat::Array) => self.max_request_size,
             _ => self.max_request_size.saturating_mul(6).saturating_add(JSON_OVERHEAD),
         }
     }
@@ -359,108 +401,6 @@ fn split_key<'a>(line: &'a [u8], separator: Option<&[u8]>) -> (Option<&'a [u8]>,
     }
 }
 
-struct Chunk {
-    bytes: Vec<u8>,
-    /// This is the end of the file: the last line is complete even without `\n`.
-    end_of_file: bool,
-}
-
-/// Reads the files on a separate thread, because a read of standard input can block forever.
-fn read_chunks(files: &[PathBuf]) -> Result<mpsc::Receiver<Result<Chunk, CliError>>, CliError> {
-    let stdin = vec![PathBuf::from("-")];
-    let files = if files.is_empty() { stdin } else { files.to_vec() };
-    // Report missing files before sending anything.
-    for file in files.iter().filter(|file| !is_stdin(file)) {
-        open(file)?;
-    }
-    let (sender, receiver) = mpsc::channel(CHUNK_QUEUE);
-    let read = move || {
-        for file in &files {
-            if let Err(error) = read_file(file, &sender) {
-                // The receiver is dropped only when the command ends.
-                drop(sender.blocking_send(Err(error)));
-                return;
-            }
-        }
-    };
-    std::thread::Builder::new()
-        .name("input".to_owned())
-        .spawn(read)
-        .map_err(|error| CliError::failed(format_args!("cannot start the input thread: {error}")))?;
-    Ok(receiver)
-}
-
-/// The names of the input files in messages, in order.
-fn file_names(files: &[PathBuf]) -> std::vec::IntoIter<String> {
-    let name = |path: &PathBuf| match is_stdin(path) {
-        true => "standard input".to_owned(),
-        false => path.display().to_string(),
-    };
-    let names: Vec<String> = files.iter().map(name).collect();
-    if names.is_empty() { vec!["standard input".to_owned()].into_iter() } else { names.into_iter() }
-}
-
-/// The encoding that `iconv` needs, if the first bytes of a file are UTF-16 text, as Windows programs save
-/// it. Such text is written unchanged, but few consumers expect it.
-fn utf16_encoding(bytes: &[u8]) -> Option<&'static str> {
-    if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        // The byte order mark names the byte order. Only with this encoding does `iconv` remove the mark.
-        return Some("UTF-16");
-    }
-    let start = &bytes[..bytes.len().min(1024)];
-    let zeros = |first: usize| start.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
-    let pairs = start.len() / 2;
-    // Nearly every second byte of western text is zero, and no other.
-    let are_high = |zeros: usize| pairs >= 4 && zeros * 10 >= pairs * 9;
-    match (zeros(0), zeros(1)) {
-        (0, high) if are_high(high) => Some("UTF-16LE"),
-        (high, 0) if are_high(high) => Some("UTF-16BE"),
-        _ => None,
-    }
-}
-
-fn read_file(path: &Path, sender: &mpsc::Sender<Result<Chunk, CliError>>) -> Result<(), CliError> {
-    let mut input: Box<dyn Read> =
-        if is_stdin(path) { Box::new(io::stdin().lock()) } else { Box::new(open(path)?) };
-    let mut is_first = true;
-    loop {
-        let mut bytes = vec![0; CHUNK_BYTES];
-        let read = match input.read(&mut bytes) {
-            Ok(read) => read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => {
-                return Err(CliError::failed(format_args!("cannot read {}: {error}", path.display())));
-            }
-        };
-        bytes.truncate(read);
-        if std::mem::take(&mut is_first)
-            && let Some(encoding) = utf16_encoding(&bytes)
-        {
-            let name = file_names(&[path.to_owned()]).next().unwrap_or_default();
-            eprintln!(
-                "warning: {name} is UTF-16 text, and its bytes are written unchanged; to write UTF-8: iconv -f {encoding} -t UTF-8 FILE | \
-                 thalweg produce TOPIC"
-            );
-        }
-        if sender.blocking_send(Ok(Chunk { bytes, end_of_file: read == 0 })).is_err() || read == 0 {
-            return Ok(());
-        }
-    }
-}
-
-fn is_stdin(path: &Path) -> bool {
-    path.as_os_str() == "-"
-}
-
-fn open(path: &Path) -> Result<File, CliError> {
-    let failed = |error: io::Error| CliError::failed(format_args!("cannot read {}: {error}", path.display()));
-    let file = File::open(path).map_err(failed)?;
-    if file.metadata().map_err(failed)?.is_dir() {
-        return Err(CliError::failed(format_args!("cannot read {}: it is a folder", path.display())));
-    }
-    Ok(file)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -472,24 +412,5 @@ mod tests {
         assert_eq!(split_key(b":v", Some(b":")), (Some(&b""[..]), &b"v"[..]));
         assert_eq!(split_key(b"plain", Some(b":")), (None, &b"plain"[..]));
         assert_eq!(split_key(b"k:v", None), (None, &b"k:v"[..]));
-    }
-
-    #[test]
-    fn utf_16_text_is_recognized() {
-        let little = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-        let big = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>();
-        assert_eq!(utf16_encoding(&little("\u{feff}hello")), Some("UTF-16"));
-        assert_eq!(utf16_encoding(&big("\u{feff}hello")), Some("UTF-16"));
-        assert_eq!(utf16_encoding(&little("hello, world\r\n")), Some("UTF-16LE"));
-        assert_eq!(utf16_encoding(&big("hello, world\r\n")), Some("UTF-16BE"));
-        for other in [
-            &b"hello, world"[..],
-            "gr\u{fc}n".as_bytes(),
-            b"",
-            b"\0\0\0\0\0\0\0\0\0\0",
-            &[0, 1, 0, 0, 7, 0, 9, 9, 1, 2],
-        ] {
-            assert_eq!(utf16_encoding(other), None, "{other:?}");
-        }
     }
 }

@@ -53,7 +53,8 @@ pub async fn run(global: &Global, client: &Client, args: WorkArgs) -> Result<(),
 }
 
 fn handler(global: &Global, client: &Client, args: &WorkArgs, halt: &Halt) -> Result<Handler, CliError> {
-    let decoder = Decoder::new(args.decode.then(|| client.clone()), halt.clone());
+    let decodes = args.decode || args.iso_times;
+    let decoder = Decoder::new(decodes.then(|| client.clone()), args.iso_times, halt.clone());
     if args.command.is_empty() {
         let printer = Printer::start(global.output, decoder, halt.clone());
         return Ok(Box::new(move |job| printer.print(job).boxed()));

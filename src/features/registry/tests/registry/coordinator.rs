@@ -24,6 +24,8 @@ pub struct SchemaLog {
     pub restarts: u64,
     pub lost_at: u64,
     pub is_down: bool,
+    /// Whether calls never get an answer.
+    pub hangs: bool,
     pub loses_write_replies: bool,
 }
 
@@ -72,6 +74,9 @@ impl Coordinators for Coordinator {
         let Call::SchemaLog(call) = call else { panic!("the registry makes no other call") };
         Box::pin(async move {
             let unavailable = ApiError::new(ErrorCode::CoordinatorNotAvailable, "no response");
+            if self.log.lock().hangs {
+                std::future::pending::<()>().await;
+            }
             let mut log = self.log.lock();
             if log.is_down {
                 return CallOutcome { result: Err(unavailable), may_have_run: false };

@@ -3,6 +3,7 @@
 
 mod coordinator;
 mod copies;
+mod load;
 
 use coordinator::Coordinator;
 use std::sync::Arc;
@@ -192,7 +193,7 @@ async fn json_is_encoded_and_decoded() {
     let (encoded, _) = cluster.schemas.encode_values(&client(), request).await.unwrap();
     assert_eq!(encoded.values, [VALID.as_bytes()]);
 
-    let request = v1::DecodeRecordsRequest { records: records(&[VALID]) };
+    let request = v1::DecodeRecordsRequest { records: records(&[VALID]), iso_times: false };
     let (decoded, _) = cluster.schemas.decode_records(&client(), request).await.unwrap();
     assert_eq!(decoded.records[0].value.as_ref().unwrap().json, json);
 }
@@ -211,4 +212,15 @@ async fn a_failing_save_blocks_uploads_only_for_a_while() {
         cluster.coordinator.log.lock().is_down = false;
         cluster.schemas.save(&tier).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_writes_are_counted_for_each_validated_topic() {
+    let cluster = Cluster::with_schema().await;
+    cluster.broker.create_topic("plain", 1, &[]);
+    cluster.validate(plain(&[VALID])).await.unwrap();
+    cluster.validate(plain(&[TRUNCATED, TRUNCATED])).await.unwrap_err();
+    let refused = thalweg_registry::RefusedWrites { invalid: 1, undecided: 0 };
+    assert_eq!(cluster.schemas.refused_writes(), [("t".to_owned(), refused)]);
+    assert_eq!(cluster.schemas.totals().schemas, 1);
 }

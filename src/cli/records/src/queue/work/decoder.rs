@@ -14,13 +14,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Decoder {
     client: Option<Client>,
+    iso_times: bool,
     halt: Halt,
 }
 
 impl Decoder {
     /// Without a client, nothing is decoded.
-    pub fn new(client: Option<Client>, halt: Halt) -> Decoder {
-        Decoder { client, halt }
+    pub fn new(client: Option<Client>, iso_times: bool, halt: Halt) -> Decoder {
+        Decoder { client, iso_times, halt }
     }
 
     /// A failed call is not the job's fault, so its delivery does not count.
@@ -28,7 +29,7 @@ impl Decoder {
         let Some(client) = &self.client else { return Ok(DecodedRecord::default()) };
         let admin = &client.admin();
         let call = |request| async move { admin.decode_records(&request).await };
-        match decode_records(std::slice::from_ref(&job.record), call).await {
+        match decode_records(std::slice::from_ref(&job.record), self.iso_times, call).await {
             Ok(mut decoded) => Ok(decoded.pop().unwrap_or_default()),
             Err(error) if error.retriable() => {
                 eprintln!("warning: {} cannot be decoded now, and is given back: {error}", job.position());

@@ -1,0 +1,72 @@
+//! The subjects that validation uses, and its options.
+
+use super::*;
+use crate::{Formats, subjects_of_topic};
+use thalweg_core::config::SubjectStrategy::{self, Record, TopicRecord};
+
+fn check(reader: &mut RecordReader<'_>, rule: Rule, value: &[u8]) -> Result<(), String> {
+    let result = reader.validate(("t", rule), (Part::Value, Some(value)), [].into_iter());
+    result.map_err(|refusal| format!("{refusal:?}"))
+}
+
+fn by(strategy: SubjectStrategy, level: SchemaValidation) -> Rule {
+    Rule { level, strategy, ..Rule::default() }
+}
+
+#[test]
+fn each_format_has_a_record_name() {
+    let avro = r#"{"type": "record", "name": "Paid", "namespace": "shop", "fields": []}"#;
+    let protobuf = "package shop; message Placed {} message Paid {}";
+    let json = r#"{"title": "shop.Paid", "type": "object"}"#;
+    for (format, text, payload) in
+        [(Avro, avro, &b""[..]), (Protobuf, protobuf, b"\x02\x02"), (Json, json, b"{}")]
+    {
+        for (subject, right, wrong) in
+            [("shop.Paid", Record, TopicRecord), ("t-shop.Paid", TopicRecord, Record)]
+        {
+            let mut topic = Topic::of(format, text);
+            topic.register(subject, format, text, &[]);
+            let reader = &mut RecordReader::new(&topic.0, &topic.1);
+            let value = framed(payload);
+            assert_eq!(check(reader, by(right, Full), &value), Ok(()));
+            assert_names(check(reader, by(wrong, Id), &value), "not in subject");
+
+            let damaged = [&value[..], b"\xff"].concat();
+            assert_eq!(check(reader, by(right, Id), &damaged), Ok(()));
+            assert_names(check(reader, by(right, Full), &damaged), "does not fit");
+        }
+    }
+}
+
+#[test]
+fn each_message_of_a_file_needs_its_own_subject() {
+    let mut topic = Topic::default();
+    topic.register("Paid", Protobuf, "message Placed {} message Paid {}", &[]);
+    topic.register("int", Avro, r#""int""#, &[]);
+    let reader = &mut RecordReader::new(&topic.0, &topic.1);
+    assert_eq!(check(reader, by(Record, Id), &framed(b"\x02\x02")), Ok(()));
+    assert_names(check(reader, by(Record, Id), &framed(b"\x00")), "Placed");
+    assert!(reader.may_explain(&Prefix("Paid")));
+    assert!(!reader.may_explain(&Prefix("t-")));
+    assert_names(check(reader, by(Record, Id), b"\0\0\0\0\x02\x00"), "its type has no name");
+    assert_names(check(reader, by(Record, Id), b"\0\0\0\0\x03\x00"), "not in subject");
+}
+
+#[test]
+fn formats_are_checked_only_on_request() {
+    let topic = Topic::of(Json, r#"{"properties": {"day": {"format": "date"}}}"#);
+    let reader = &mut RecordReader::new(&topic.0, &topic.1);
+    let value = framed(br#"{"day": "today"}"#);
+    let rule = Rule { level: Full, ..Rule::default() };
+    assert_eq!(check(reader, rule, &value), Ok(()));
+    assert_names(check(reader, Rule { formats: Formats::Checked, ..rule }, &value), "field day");
+}
+
+#[test]
+fn a_topic_has_the_subjects_that_are_named_after_their_records() {
+    let mut topic = Topic::default();
+    for subject in ["t-Order", "t-eu-Order", "t-eu-value", "t-notes", "Order"] {
+        topic.register(subject, Avro, &avro_record(&[]), &[]);
+    }
+    assert_eq!(subjects_of_topic(&topic.0, "t").unwrap(), ["t-key", "t-value", "t-Order"]);
+}
