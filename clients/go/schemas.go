@@ -1,7 +1,6 @@
 package thalweg
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -227,7 +226,11 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 	case format != pb.SchemaFormat_SCHEMA_FORMAT_JSON:
 		return c.compile(entry, c.avro, version.Schema)
 	case c.json != nil:
-		return c.compile(entry, c.json, version.Schema)
+		if err = c.compile(entry, c.json, version.Schema); err == nil || err.Code != "INVALID_SCHEMA" {
+			return err
+		}
+		c.log.Warn("JSON values are sent unchecked", "subject", key.subject, "error", err)
+		entry.encode = json.Marshal
 	default:
 		entry.encode = json.Marshal
 	}
@@ -267,12 +270,7 @@ func (c *Client) loadDecoder(entry *schemaEntry, name []byte) *Error {
 		} else if !isMessage {
 			return &Error{Code: "INVALID_REQUEST", Message: "the data is Protobuf, so the target must be a message"}
 		}
-		for _, form := range indexes[string(proto.MessageName(message))] {
-			if payload, ok := bytes.CutPrefix(data, form); ok {
-				return proto.Unmarshal(payload, message)
-			}
-		}
-		return fmt.Errorf("it is no message %s", proto.MessageName(message))
+		return readMessage(data, indexes, message)
 	}
 	return nil
 }
@@ -340,6 +338,9 @@ func (c *Client) registerSchema(subject string, schema *pb.Schema) (*pb.SchemaVe
 	var answer pb.RegisterSchemaResponse
 	request := &pb.RegisterSchemaRequest{Subject: subject, Schema: schema}
 	err := c.call(c.ctx, c.timeout, pb.SchemaService_RegisterSchema_FullMethodName, request, &answer)
+	for _, warning := range answer.Warnings {
+		c.log.Warn("the registry warns of a schema", "subject", subject, "warning", warning)
+	}
 	return answer.Version, err
 }
 
@@ -369,30 +370,4 @@ func (c *Client) registerFile(subject string, file protoreflect.FileDescriptor, 
 		schema.References = append(schema.References, &pb.SchemaReference{Name: name, Subject: name, Version: versions[name]})
 	}
 	return c.registerSchema(subject, schema)
-}
-
-// messageIndexes returns the encoded indexes that can name each message of a file. A writer uses the first ones. Some of
-// Confluent's serializers count the entry types of maps, and some do not.
-func messageIndexes(file *descriptorpb.FileDescriptorProto) map[string][][]byte {
-	found := map[string][][]byte{}
-	var walk func([]*descriptorpb.DescriptorProto, string, int64, []byte, bool)
-	walk = func(messages []*descriptorpb.DescriptorProto, scope string, depth int64, outer []byte, countsMaps bool) {
-		index := int64(0)
-		for _, message := range messages {
-			if !countsMaps && message.GetOptions().GetMapEntry() {
-				continue
-			}
-			name, path := scope+message.GetName(), binary.AppendVarint(slices.Clone(outer), index)
-			if depth == 1 && index == 0 {
-				found[name] = append(found[name], []byte{0})
-			}
-			found[name] = append(found[name], append(binary.AppendVarint(nil, depth), path...))
-			walk(message.NestedType, name+".", depth+1, path, countsMaps)
-			index++
-		}
-	}
-	for _, countsMaps := range []bool{true, false} {
-		walk(file.MessageType, strings.TrimPrefix(file.GetPackage()+".", "."), 1, nil, countsMaps)
-	}
-	return found
 }

@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"iter"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 func TestAWorkerReadsAMessageAndAKnownSchemaNeedsNoCall(t *testing.T) {
@@ -91,5 +94,34 @@ func TestARecordThatItsTopicRefusesFailsAlone(t *testing.T) {
 	expectCode(t, producer.Flush(ctx), "INVALID_RECORD")
 	if position, err := last.Wait(ctx); err != nil || position.Offset != 1 {
 		t.Fatal(position, err)
+	}
+}
+
+func TestAMessageNeedsNoIndexesAndKeepsUnknownFields(t *testing.T) {
+	client, subject, ctx := connect(t), rand.Text(), t.Context()
+	data, err := client.Encode(ctx, subject, wrapperspb.Double(1.5), nil)
+	must(t, err)
+	bare, read := &Record{Value: slices.Concat(data[:5], data[6:])}, &wrapperspb.DoubleValue{}
+	must(t, client.Decode(ctx, bare, read))
+	data = append(data, 0x48, 1)
+	expectCode(t, client.Decode(ctx, &Record{Value: slices.Concat(data[:5], data[6:])}, read), "INVALID_RECORD")
+	must(t, client.Decode(ctx, &Record{Value: data}, read))
+	if again, err := client.Encode(ctx, subject, read, nil); err != nil || !slices.Equal(again, data) {
+		t.Fatal(again, err)
+	}
+	expectCode(t, client.Decode(ctx, bare, &wrapperspb.FloatValue{}), "INVALID_RECORD")
+}
+
+func TestDoubtfulSchemasGiveWarnings(t *testing.T) {
+	var log strings.Builder
+	client := connect(t)
+	client.log = slog.New(slog.NewTextHandler(&log, nil))
+	client.json = func(string, iter.Seq2[string, string]) (func(any) ([]byte, error), func([]byte, any) error, error) {
+		return nil, nil, errors.New("unsupported pattern")
+	}
+	_, err := client.Encode(t.Context(), rand.Text(), 1, &Schema{Format: "json", Text: `{"name": "x"}`})
+	must(t, err)
+	if text := log.String(); !strings.Contains(text, "the registry warns") || !strings.Contains(text, "unchecked") {
+		t.Fatal(text)
 	}
 }

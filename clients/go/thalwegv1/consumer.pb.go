@@ -1989,7 +1989,9 @@ type SearchRequest struct {
 	// The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
 	MaxTimeMs *uint32 `protobuf:"varint,10,opt,name=max_time_ms,json=maxTimeMs,proto3,oneof" json:"max_time_ms,omitempty"`
 	// Decode keys and values that name a schema. The filter then sees their JSON.
-	Decode        bool `protobuf:"varint,11,opt,name=decode,proto3" json:"decode,omitempty"`
+	Decode bool `protobuf:"varint,11,opt,name=decode,proto3" json:"decode,omitempty"`
+	// With `decode`: dates, times and timestamps are ISO 8601 text, also for the filter.
+	IsoTimes      bool `protobuf:"varint,12,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2097,6 +2099,13 @@ func (x *SearchRequest) GetMaxTimeMs() uint32 {
 func (x *SearchRequest) GetDecode() bool {
 	if x != nil {
 		return x.Decode
+	}
+	return false
+}
+
+func (x *SearchRequest) GetIsoTimes() bool {
+	if x != nil {
+		return x.IsoTimes
 	}
 	return false
 }
@@ -2235,7 +2244,7 @@ type SearchResult struct {
 	DeletedOffsets int64 `protobuf:"varint,5,opt,name=deleted_offsets,json=deletedOffsets,proto3" json:"deleted_offsets,omitempty"`
 	// Why the search has stopped at `rest`.
 	Error *Error `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
-	// With `decode`: one of the records that were left out although they might match, because they do not decode.
+	// One of the records that were left out although they might match.
 	Undecoded *UndecodedRecord `protobuf:"bytes,7,opt,name=undecoded,proto3" json:"undecoded,omitempty"`
 	// The number of searched offsets whose records the object store has lost.
 	LostOffsets   int64 `protobuf:"varint,8,opt,name=lost_offsets,json=lostOffsets,proto3" json:"lost_offsets,omitempty"`
@@ -2329,7 +2338,7 @@ func (x *SearchResult) GetLostOffsets() int64 {
 	return 0
 }
 
-// A record that names a schema, and does not decode with it.
+// A record on which a filter cannot decide: it does not decode with its schema, or its types cannot be compared.
 type UndecodedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its offset.
@@ -2609,7 +2618,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\tlog_bytes\x18\b \x01(\x03H\x01R\blogBytes\x88\x01\x01B\x13\n" +
 	"\x11_log_start_offsetB\f\n" +
 	"\n" +
-	"_log_bytes\"\xe9\x03\n" +
+	"_log_bytes\"\x86\x04\n" +
 	"\rSearchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12/\n" +
@@ -2623,7 +2632,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x12max_searched_bytes\x18\t \x01(\rH\x02R\x10maxSearchedBytes\x88\x01\x01\x12#\n" +
 	"\vmax_time_ms\x18\n" +
 	" \x01(\rH\x03R\tmaxTimeMs\x88\x01\x01\x12\x16\n" +
-	"\x06decode\x18\v \x01(\bR\x06decodeB\x0e\n" +
+	"\x06decode\x18\v \x01(\bR\x06decode\x12\x1b\n" +
+	"\tiso_times\x18\f \x01(\bR\bisoTimesB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
 	"_max_bytesB\x15\n" +

@@ -518,7 +518,7 @@ type RegisterSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The subject: 1 to 512 bytes without control characters.
 	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// The schema: at most 1 MiB.
+	// The schema: at most 1 MiB. If it has only metadata or rules, the rest comes from the latest version.
 	Schema *Schema `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Store the normal form, in which keys, imports, options and Protobuf's fields are sorted.
 	Normalize bool `protobuf:"varint,3,opt,name=normalize,proto3" json:"normalize,omitempty"`
@@ -610,7 +610,9 @@ type RegisterSchemaResponse struct {
 	// The version that has the schema.
 	Version *SchemaVersion `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	// Whether this call has added it.
-	IsNew         bool `protobuf:"varint,2,opt,name=is_new,json=isNew,proto3" json:"is_new,omitempty"`
+	IsNew bool `protobuf:"varint,2,opt,name=is_new,json=isNew,proto3" json:"is_new,omitempty"`
+	// Likely mistakes in a new version, such as a changed decimal scale. At most 10.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +659,13 @@ func (x *RegisterSchemaResponse) GetIsNew() bool {
 		return x.IsNew
 	}
 	return false
+}
+
+func (x *RegisterSchemaResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // A schema to look for. If no version has the same text, normal forms are compared.
@@ -911,7 +920,9 @@ func (x *SchemaImport) GetSchema() *Schema {
 type CheckSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the schema is not compatible: the first 10 reasons. Empty if it is compatible.
-	Problems      []string `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty"`
+	Problems []string `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty"`
+	// The warnings that a registration would return.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -949,6 +960,13 @@ func (*CheckSchemaResponse) Descriptor() ([]byte, []int) {
 func (x *CheckSchemaResponse) GetProblems() []string {
 	if x != nil {
 		return x.Problems
+	}
+	return nil
+}
+
+func (x *CheckSchemaResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1737,7 +1755,9 @@ func (x *ConfigureSubjectResponse) GetAfter() *DescribeSubjectResponse {
 type DecodeRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records. Only their keys, values and headers are read.
-	Records       []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Show dates, times and timestamps as ISO 8601 text.
+	IsoTimes      bool `protobuf:"varint,2,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1779,11 +1799,20 @@ func (x *DecodeRecordsRequest) GetRecords() []*Record {
 	return nil
 }
 
+func (x *DecodeRecordsRequest) GetIsoTimes() bool {
+	if x != nil {
+		return x.IsoTimes
+	}
+	return false
+}
+
 // The first records of the request, decoded. Ask again for the others.
 type DecodeRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At least one record, and more up to about 2 MiB.
-	Records       []*DecodedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	Records []*DecodedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Whether times are ISO 8601 text. A broker before 0.11.0 ignores the request for that.
+	IsoTimes      bool `protobuf:"varint,2,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1823,6 +1852,13 @@ func (x *DecodeRecordsResponse) GetRecords() []*DecodedRecord {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *DecodeRecordsResponse) GetIsoTimes() bool {
+	if x != nil {
+		return x.IsoTimes
+	}
+	return false
 }
 
 // The key and the value of a record as JSON.
@@ -1892,7 +1928,11 @@ type DecodedData struct {
 	// The format of that schema, if the schema is known.
 	Format SchemaFormat `protobuf:"varint,4,opt,name=format,proto3,enum=thalweg.v1.SchemaFormat" json:"format,omitempty"`
 	// Whether the data or a header names a schema, by its id or its GUID.
-	NamesSchema   bool `protobuf:"varint,5,opt,name=names_schema,json=namesSchema,proto3" json:"names_schema,omitempty"`
+	NamesSchema bool `protobuf:"varint,5,opt,name=names_schema,json=namesSchema,proto3" json:"names_schema,omitempty"`
+	// With `json`: the GUID of the schema. Unlike the id, it means the same in every registry.
+	SchemaGuid string `protobuf:"bytes,6,opt,name=schema_guid,json=schemaGuid,proto3" json:"schema_guid,omitempty"`
+	// With `json`, for Protobuf: the full name of the message.
+	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1962,6 +2002,84 @@ func (x *DecodedData) GetNamesSchema() bool {
 	return false
 }
 
+func (x *DecodedData) GetSchemaGuid() string {
+	if x != nil {
+		return x.SchemaGuid
+	}
+	return ""
+}
+
+func (x *DecodedData) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// What a JSON text was decoded from. The fields are those of DecodedData.
+type DataOrigin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The schema's id. It counts only if there is no GUID.
+	SchemaId *int32 `protobuf:"varint,1,opt,name=schema_id,json=schemaId,proto3,oneof" json:"schema_id,omitempty"`
+	// The schema's GUID. Without it and the id, the request's version is used.
+	SchemaGuid string `protobuf:"bytes,2,opt,name=schema_guid,json=schemaGuid,proto3" json:"schema_guid,omitempty"`
+	// For Protobuf: the full name of the message. It counts only if the request names none.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataOrigin) Reset() {
+	*x = DataOrigin{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataOrigin) ProtoMessage() {}
+
+func (x *DataOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
+func (*DataOrigin) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *DataOrigin) GetSchemaId() int32 {
+	if x != nil && x.SchemaId != nil {
+		return *x.SchemaId
+	}
+	return 0
+}
+
+func (x *DataOrigin) GetSchemaGuid() string {
+	if x != nil {
+		return x.SchemaGuid
+	}
+	return ""
+}
+
+func (x *DataOrigin) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // JSON to encode.
 type EncodeValuesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1972,14 +2090,17 @@ type EncodeValuesRequest struct {
 	// For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// One JSON text for each key or value.
-	Json          [][]byte `protobuf:"bytes,4,rep,name=json,proto3" json:"json,omitempty"`
+	Json [][]byte `protobuf:"bytes,4,rep,name=json,proto3" json:"json,omitempty"`
+	// For a copy: one entry for each text, which then keeps its schema and its message. If the subject exists, it must
+	// have that schema.
+	Origins       []*DataOrigin `protobuf:"bytes,5,rep,name=origins,proto3" json:"origins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EncodeValuesRequest) Reset() {
 	*x = EncodeValuesRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[27]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2112,7 @@ func (x *EncodeValuesRequest) String() string {
 func (*EncodeValuesRequest) ProtoMessage() {}
 
 func (x *EncodeValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[27]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2125,7 @@ func (x *EncodeValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncodeValuesRequest.ProtoReflect.Descriptor instead.
 func (*EncodeValuesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EncodeValuesRequest) GetSubject() string {
@@ -2035,22 +2156,31 @@ func (x *EncodeValuesRequest) GetJson() [][]byte {
 	return nil
 }
 
+func (x *EncodeValuesRequest) GetOrigins() []*DataOrigin {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
 // The first texts of the request, encoded. Ask again for the others, with `version`.
 type EncodeValuesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At least one key or value, and more up to about 2 MiB. Each begins with the schema's id.
 	Values [][]byte `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
-	// The schema's id.
+	// The schema's id. 0: each text has the schema of its origin.
 	Id int32 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	// The number of the version that was used.
-	Version       int32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// The number of the version that was used, or 0 likewise.
+	Version int32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// Whether `origins` was applied. A broker before 0.11.0 ignores it.
+	UsedOrigins   bool `protobuf:"varint,4,opt,name=used_origins,json=usedOrigins,proto3" json:"used_origins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EncodeValuesResponse) Reset() {
 	*x = EncodeValuesResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[28]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2192,7 @@ func (x *EncodeValuesResponse) String() string {
 func (*EncodeValuesResponse) ProtoMessage() {}
 
 func (x *EncodeValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[28]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2205,7 @@ func (x *EncodeValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EncodeValuesResponse.ProtoReflect.Descriptor instead.
 func (*EncodeValuesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EncodeValuesResponse) GetValues() [][]byte {
@@ -2099,6 +2229,13 @@ func (x *EncodeValuesResponse) GetVersion() int32 {
 	return 0
 }
 
+func (x *EncodeValuesResponse) GetUsedOrigins() bool {
+	if x != nil {
+		return x.UsedOrigins
+	}
+	return false
+}
+
 // Has no options.
 type DescribeRegistryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2108,7 +2245,7 @@ type DescribeRegistryRequest struct {
 
 func (x *DescribeRegistryRequest) Reset() {
 	*x = DescribeRegistryRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[29]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +2257,7 @@ func (x *DescribeRegistryRequest) String() string {
 func (*DescribeRegistryRequest) ProtoMessage() {}
 
 func (x *DescribeRegistryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[29]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +2270,7 @@ func (x *DescribeRegistryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRegistryRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRegistryRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{30}
 }
 
 // The use of the limits that all subjects share.
@@ -2146,14 +2283,16 @@ type DescribeRegistryResponse struct {
 	// The highest id that a schema has or had. New schemas get higher ones, up to 2,147,483,647.
 	HighestId int32 `protobuf:"varint,3,opt,name=highest_id,json=highestId,proto3" json:"highest_id,omitempty"`
 	// The 1,000 largest subjects that the caller may describe, the largest first.
-	Subjects      []*SubjectUsage `protobuf:"bytes,4,rep,name=subjects,proto3" json:"subjects,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Subjects []*SubjectUsage `protobuf:"bytes,4,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// The first 5,000 subjects that have settings but no versions, of those whose settings the caller may see.
+	SubjectsWithoutVersions []string `protobuf:"bytes,5,rep,name=subjects_without_versions,json=subjectsWithoutVersions,proto3" json:"subjects_without_versions,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *DescribeRegistryResponse) Reset() {
 	*x = DescribeRegistryResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[30]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2304,7 @@ func (x *DescribeRegistryResponse) String() string {
 func (*DescribeRegistryResponse) ProtoMessage() {}
 
 func (x *DescribeRegistryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[30]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2317,7 @@ func (x *DescribeRegistryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRegistryResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRegistryResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DescribeRegistryResponse) GetBytes() uint64 {
@@ -2209,6 +2348,13 @@ func (x *DescribeRegistryResponse) GetSubjects() []*SubjectUsage {
 	return nil
 }
 
+func (x *DescribeRegistryResponse) GetSubjectsWithoutVersions() []string {
+	if x != nil {
+		return x.SubjectsWithoutVersions
+	}
+	return nil
+}
+
 // The room that one subject takes in the registry.
 type SubjectUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2224,7 +2370,7 @@ type SubjectUsage struct {
 
 func (x *SubjectUsage) Reset() {
 	*x = SubjectUsage{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[31]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2382,7 @@ func (x *SubjectUsage) String() string {
 func (*SubjectUsage) ProtoMessage() {}
 
 func (x *SubjectUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[31]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2395,7 @@ func (x *SubjectUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubjectUsage.ProtoReflect.Descriptor instead.
 func (*SubjectUsage) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SubjectUsage) GetSubject() string {
@@ -2269,6 +2415,280 @@ func (x *SubjectUsage) GetBytes() uint64 {
 func (x *SubjectUsage) GetVersionCount() uint32 {
 	if x != nil {
 		return x.VersionCount
+	}
+	return 0
+}
+
+// A part of another registry.
+type ImportSchemasRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1,000 versions, each after those that it references. A missing GUID is computed.
+	Versions []*SchemaVersion `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
+	// The settings of at most 1,000 subjects.
+	Settings []*ImportedSettings `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
+	// The highest id of the other registry. Before anything is copied, all ids up to it are reserved for imports.
+	HighestId int32 `protobuf:"varint,3,opt,name=highest_id,json=highestId,proto3" json:"highest_id,omitempty"`
+	// Only check, and change nothing.
+	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportSchemasRequest) Reset() {
+	*x = ImportSchemasRequest{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportSchemasRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportSchemasRequest) ProtoMessage() {}
+
+func (x *ImportSchemasRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportSchemasRequest.ProtoReflect.Descriptor instead.
+func (*ImportSchemasRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ImportSchemasRequest) GetVersions() []*SchemaVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *ImportSchemasRequest) GetSettings() []*ImportedSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *ImportSchemasRequest) GetHighestId() int32 {
+	if x != nil {
+		return x.HighestId
+	}
+	return 0
+}
+
+func (x *ImportSchemasRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+// The settings of a subject in another registry.
+type ImportedSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The subject. Empty: the registry.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The new values. Settings without a value stay. The mode must not be set.
+	Settings      *SubjectSettings `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportedSettings) Reset() {
+	*x = ImportedSettings{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportedSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportedSettings) ProtoMessage() {}
+
+func (x *ImportedSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportedSettings.ProtoReflect.Descriptor instead.
+func (*ImportedSettings) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *ImportedSettings) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *ImportedSettings) GetSettings() *SubjectSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// The result of an import. After a dry run or a problem, it describes what the import would do.
+type ImportSchemasResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each version of the request.
+	Versions []*ImportResult `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
+	// One result for each subject's settings in the request.
+	Settings []*ImportResult `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"`
+	// The room in the registry before this call, in bytes.
+	FreeBytes     uint64 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportSchemasResponse) Reset() {
+	*x = ImportSchemasResponse{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportSchemasResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportSchemasResponse) ProtoMessage() {}
+
+func (x *ImportSchemasResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportSchemasResponse.ProtoReflect.Descriptor instead.
+func (*ImportSchemasResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ImportSchemasResponse) GetVersions() []*ImportResult {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *ImportSchemasResponse) GetSettings() []*ImportResult {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *ImportSchemasResponse) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+// The result for one version, or for the settings of one subject.
+type ImportResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the entry cannot be imported. Empty if it can.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// What does not work with the entry, although the import goes on.
+	Warnings []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Whether the import adds the version, undoes its soft deletion, or changes the settings.
+	IsCopied bool `protobuf:"varint,3,opt,name=is_copied,json=isCopied,proto3" json:"is_copied,omitempty"`
+	// Whether the import marks the version as soft-deleted.
+	IsDeleted bool `protobuf:"varint,4,opt,name=is_deleted,json=isDeleted,proto3" json:"is_deleted,omitempty"`
+	// The room that the entry takes, in bytes. 0 if the registry has it already.
+	AddedBytes    uint64 `protobuf:"varint,5,opt,name=added_bytes,json=addedBytes,proto3" json:"added_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportResult) Reset() {
+	*x = ImportResult{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportResult) ProtoMessage() {}
+
+func (x *ImportResult) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportResult.ProtoReflect.Descriptor instead.
+func (*ImportResult) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ImportResult) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ImportResult) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ImportResult) GetIsCopied() bool {
+	if x != nil {
+		return x.IsCopied
+	}
+	return false
+}
+
+func (x *ImportResult) GetIsDeleted() bool {
+	if x != nil {
+		return x.IsDeleted
+	}
+	return false
+}
+
+func (x *ImportResult) GetAddedBytes() uint64 {
+	if x != nil {
+		return x.AddedBytes
 	}
 	return 0
 }
@@ -2314,10 +2734,11 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x04guid\x18\x06 \x01(\tR\x04guidB\x05\n" +
 	"\x03_idB\n" +
 	"\n" +
-	"\b_version\"d\n" +
+	"\b_version\"\x80\x01\n" +
 	"\x16RegisterSchemaResponse\x123\n" +
 	"\aversion\x18\x01 \x01(\v2\x19.thalweg.v1.SchemaVersionR\aversion\x12\x15\n" +
-	"\x06is_new\x18\x02 \x01(\bR\x05isNew\"\xa7\x01\n" +
+	"\x06is_new\x18\x02 \x01(\bR\x05isNew\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xa7\x01\n" +
 	"\x11FindSchemaRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12*\n" +
 	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\x12'\n" +
@@ -2334,9 +2755,10 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\b_version\"T\n" +
 	"\fSchemaImport\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12*\n" +
-	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\"1\n" +
+	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\"M\n" +
 	"\x13CheckSchemaResponse\x12\x1a\n" +
-	"\bproblems\x18\x01 \x03(\tR\bproblems\"[\n" +
+	"\bproblems\x18\x01 \x03(\tR\bproblems\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"[\n" +
 	"\x10GetSchemaRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x12\n" +
 	"\x04guid\x18\x02 \x01(\tR\x04guid\x12#\n" +
@@ -2392,44 +2814,82 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"beginEmpty\"\x92\x01\n" +
 	"\x18ConfigureSubjectResponse\x12;\n" +
 	"\x06before\x18\x01 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x06before\x129\n" +
-	"\x05after\x18\x02 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x05after\"D\n" +
+	"\x05after\x18\x02 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x05after\"a\n" +
 	"\x14DecodeRecordsRequest\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords\"L\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords\x12\x1b\n" +
+	"\tiso_times\x18\x02 \x01(\bR\bisoTimes\"i\n" +
 	"\x15DecodeRecordsResponse\x123\n" +
-	"\arecords\x18\x01 \x03(\v2\x19.thalweg.v1.DecodedRecordR\arecords\"i\n" +
+	"\arecords\x18\x01 \x03(\v2\x19.thalweg.v1.DecodedRecordR\arecords\x12\x1b\n" +
+	"\tiso_times\x18\x02 \x01(\bR\bisoTimes\"i\n" +
 	"\rDecodedRecord\x12)\n" +
 	"\x03key\x18\x01 \x01(\v2\x17.thalweg.v1.DecodedDataR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.thalweg.v1.DecodedDataR\x05value\"\xc0\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.thalweg.v1.DecodedDataR\x05value\"\xfb\x01\n" +
 	"\vDecodedData\x12\x12\n" +
 	"\x04json\x18\x01 \x01(\tR\x04json\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12 \n" +
 	"\tschema_id\x18\x03 \x01(\x05H\x00R\bschemaId\x88\x01\x01\x120\n" +
 	"\x06format\x18\x04 \x01(\x0e2\x18.thalweg.v1.SchemaFormatR\x06format\x12!\n" +
-	"\fnames_schema\x18\x05 \x01(\bR\vnamesSchemaB\f\n" +
+	"\fnames_schema\x18\x05 \x01(\bR\vnamesSchema\x12\x1f\n" +
+	"\vschema_guid\x18\x06 \x01(\tR\n" +
+	"schemaGuid\x12\x18\n" +
+	"\amessage\x18\a \x01(\tR\amessageB\f\n" +
 	"\n" +
-	"_schema_id\"\x88\x01\n" +
+	"_schema_id\"w\n" +
+	"\n" +
+	"DataOrigin\x12 \n" +
+	"\tschema_id\x18\x01 \x01(\x05H\x00R\bschemaId\x88\x01\x01\x12\x1f\n" +
+	"\vschema_guid\x18\x02 \x01(\tR\n" +
+	"schemaGuid\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessageB\f\n" +
+	"\n" +
+	"_schema_id\"\xba\x01\n" +
 	"\x13EncodeValuesRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1d\n" +
 	"\aversion\x18\x02 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x12\n" +
-	"\x04json\x18\x04 \x03(\fR\x04jsonB\n" +
+	"\x04json\x18\x04 \x03(\fR\x04json\x120\n" +
+	"\aorigins\x18\x05 \x03(\v2\x16.thalweg.v1.DataOriginR\aoriginsB\n" +
 	"\n" +
-	"\b_version\"X\n" +
+	"\b_version\"{\n" +
 	"\x14EncodeValuesResponse\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\fR\x06values\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x05R\x02id\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x05R\aversion\"\x19\n" +
-	"\x17DescribeRegistryRequest\"\xa2\x01\n" +
+	"\aversion\x18\x03 \x01(\x05R\aversion\x12!\n" +
+	"\fused_origins\x18\x04 \x01(\bR\vusedOrigins\"\x19\n" +
+	"\x17DescribeRegistryRequest\"\xde\x01\n" +
 	"\x18DescribeRegistryResponse\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1b\n" +
 	"\tmax_bytes\x18\x02 \x01(\x04R\bmaxBytes\x12\x1d\n" +
 	"\n" +
 	"highest_id\x18\x03 \x01(\x05R\thighestId\x124\n" +
-	"\bsubjects\x18\x04 \x03(\v2\x18.thalweg.v1.SubjectUsageR\bsubjects\"c\n" +
+	"\bsubjects\x18\x04 \x03(\v2\x18.thalweg.v1.SubjectUsageR\bsubjects\x12:\n" +
+	"\x19subjects_without_versions\x18\x05 \x03(\tR\x17subjectsWithoutVersions\"c\n" +
 	"\fSubjectUsage\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12#\n" +
-	"\rversion_count\x18\x03 \x01(\rR\fversionCount*y\n" +
+	"\rversion_count\x18\x03 \x01(\rR\fversionCount\"\xbf\x01\n" +
+	"\x14ImportSchemasRequest\x125\n" +
+	"\bversions\x18\x01 \x03(\v2\x19.thalweg.v1.SchemaVersionR\bversions\x128\n" +
+	"\bsettings\x18\x02 \x03(\v2\x1c.thalweg.v1.ImportedSettingsR\bsettings\x12\x1d\n" +
+	"\n" +
+	"highest_id\x18\x03 \x01(\x05R\thighestId\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"e\n" +
+	"\x10ImportedSettings\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x127\n" +
+	"\bsettings\x18\x02 \x01(\v2\x1b.thalweg.v1.SubjectSettingsR\bsettings\"\xa2\x01\n" +
+	"\x15ImportSchemasResponse\x124\n" +
+	"\bversions\x18\x01 \x03(\v2\x18.thalweg.v1.ImportResultR\bversions\x124\n" +
+	"\bsettings\x18\x02 \x03(\v2\x18.thalweg.v1.ImportResultR\bsettings\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x03 \x01(\x04R\tfreeBytes\"\xa1\x01\n" +
+	"\fImportResult\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x1b\n" +
+	"\tis_copied\x18\x03 \x01(\bR\bisCopied\x12\x1d\n" +
+	"\n" +
+	"is_deleted\x18\x04 \x01(\bR\tisDeleted\x12\x1f\n" +
+	"\vadded_bytes\x18\x05 \x01(\x04R\n" +
+	"addedBytes*y\n" +
 	"\fSchemaFormat\x12\x1d\n" +
 	"\x19SCHEMA_FORMAT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SCHEMA_FORMAT_AVRO\x10\x01\x12\x1a\n" +
@@ -2449,7 +2909,7 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x16SUBJECT_MODE_READWRITE\x10\x01\x12\x19\n" +
 	"\x15SUBJECT_MODE_READONLY\x10\x02\x12\"\n" +
 	"\x1eSUBJECT_MODE_READONLY_OVERRIDE\x10\x03\x12\x17\n" +
-	"\x13SUBJECT_MODE_IMPORT\x10\x042\xc1\b\n" +
+	"\x13SUBJECT_MODE_IMPORT\x10\x042\x97\t\n" +
 	"\rSchemaService\x12W\n" +
 	"\x0eRegisterSchema\x12!.thalweg.v1.RegisterSchemaRequest\x1a\".thalweg.v1.RegisterSchemaResponse\x12K\n" +
 	"\n" +
@@ -2463,7 +2923,8 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x10ConfigureSubject\x12#.thalweg.v1.ConfigureSubjectRequest\x1a$.thalweg.v1.ConfigureSubjectResponse\x12T\n" +
 	"\rDecodeRecords\x12 .thalweg.v1.DecodeRecordsRequest\x1a!.thalweg.v1.DecodeRecordsResponse\x12Q\n" +
 	"\fEncodeValues\x12\x1f.thalweg.v1.EncodeValuesRequest\x1a .thalweg.v1.EncodeValuesResponse\x12]\n" +
-	"\x10DescribeRegistry\x12#.thalweg.v1.DescribeRegistryRequest\x1a$.thalweg.v1.DescribeRegistryResponseBN\n" +
+	"\x10DescribeRegistry\x12#.thalweg.v1.DescribeRegistryRequest\x1a$.thalweg.v1.DescribeRegistryResponse\x12T\n" +
+	"\rImportSchemas\x12 .thalweg.v1.ImportSchemasRequest\x1a!.thalweg.v1.ImportSchemasResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
@@ -2479,7 +2940,7 @@ func file_thalweg_v1_schema_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_schema_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_thalweg_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_thalweg_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_thalweg_v1_schema_proto_goTypes = []any{
 	(SchemaFormat)(0),                    // 0: thalweg.v1.SchemaFormat
 	(Compatibility)(0),                   // 1: thalweg.v1.Compatibility
@@ -2511,12 +2972,17 @@ var file_thalweg_v1_schema_proto_goTypes = []any{
 	(*DecodeRecordsResponse)(nil),        // 27: thalweg.v1.DecodeRecordsResponse
 	(*DecodedRecord)(nil),                // 28: thalweg.v1.DecodedRecord
 	(*DecodedData)(nil),                  // 29: thalweg.v1.DecodedData
-	(*EncodeValuesRequest)(nil),          // 30: thalweg.v1.EncodeValuesRequest
-	(*EncodeValuesResponse)(nil),         // 31: thalweg.v1.EncodeValuesResponse
-	(*DescribeRegistryRequest)(nil),      // 32: thalweg.v1.DescribeRegistryRequest
-	(*DescribeRegistryResponse)(nil),     // 33: thalweg.v1.DescribeRegistryResponse
-	(*SubjectUsage)(nil),                 // 34: thalweg.v1.SubjectUsage
-	(*Record)(nil),                       // 35: thalweg.v1.Record
+	(*DataOrigin)(nil),                   // 30: thalweg.v1.DataOrigin
+	(*EncodeValuesRequest)(nil),          // 31: thalweg.v1.EncodeValuesRequest
+	(*EncodeValuesResponse)(nil),         // 32: thalweg.v1.EncodeValuesResponse
+	(*DescribeRegistryRequest)(nil),      // 33: thalweg.v1.DescribeRegistryRequest
+	(*DescribeRegistryResponse)(nil),     // 34: thalweg.v1.DescribeRegistryResponse
+	(*SubjectUsage)(nil),                 // 35: thalweg.v1.SubjectUsage
+	(*ImportSchemasRequest)(nil),         // 36: thalweg.v1.ImportSchemasRequest
+	(*ImportedSettings)(nil),             // 37: thalweg.v1.ImportedSettings
+	(*ImportSchemasResponse)(nil),        // 38: thalweg.v1.ImportSchemasResponse
+	(*ImportResult)(nil),                 // 39: thalweg.v1.ImportResult
+	(*Record)(nil),                       // 40: thalweg.v1.Record
 }
 var file_thalweg_v1_schema_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.Schema.format:type_name -> thalweg.v1.SchemaFormat
@@ -2539,41 +3005,49 @@ var file_thalweg_v1_schema_proto_depIdxs = []int32{
 	6,  // 17: thalweg.v1.ConfigureSubjectRequest.set:type_name -> thalweg.v1.SubjectSettings
 	23, // 18: thalweg.v1.ConfigureSubjectResponse.before:type_name -> thalweg.v1.DescribeSubjectResponse
 	23, // 19: thalweg.v1.ConfigureSubjectResponse.after:type_name -> thalweg.v1.DescribeSubjectResponse
-	35, // 20: thalweg.v1.DecodeRecordsRequest.records:type_name -> thalweg.v1.Record
+	40, // 20: thalweg.v1.DecodeRecordsRequest.records:type_name -> thalweg.v1.Record
 	28, // 21: thalweg.v1.DecodeRecordsResponse.records:type_name -> thalweg.v1.DecodedRecord
 	29, // 22: thalweg.v1.DecodedRecord.key:type_name -> thalweg.v1.DecodedData
 	29, // 23: thalweg.v1.DecodedRecord.value:type_name -> thalweg.v1.DecodedData
 	0,  // 24: thalweg.v1.DecodedData.format:type_name -> thalweg.v1.SchemaFormat
-	34, // 25: thalweg.v1.DescribeRegistryResponse.subjects:type_name -> thalweg.v1.SubjectUsage
-	7,  // 26: thalweg.v1.SchemaService.RegisterSchema:input_type -> thalweg.v1.RegisterSchemaRequest
-	9,  // 27: thalweg.v1.SchemaService.FindSchema:input_type -> thalweg.v1.FindSchemaRequest
-	11, // 28: thalweg.v1.SchemaService.CheckSchema:input_type -> thalweg.v1.CheckSchemaRequest
-	14, // 29: thalweg.v1.SchemaService.GetSchema:input_type -> thalweg.v1.GetSchemaRequest
-	16, // 30: thalweg.v1.SchemaService.GetSchemaVersion:input_type -> thalweg.v1.GetSchemaVersionRequest
-	18, // 31: thalweg.v1.SchemaService.ListSchemaVersions:input_type -> thalweg.v1.ListSchemaVersionsRequest
-	20, // 32: thalweg.v1.SchemaService.DeleteSchemaVersions:input_type -> thalweg.v1.DeleteSchemaVersionsRequest
-	22, // 33: thalweg.v1.SchemaService.DescribeSubject:input_type -> thalweg.v1.DescribeSubjectRequest
-	24, // 34: thalweg.v1.SchemaService.ConfigureSubject:input_type -> thalweg.v1.ConfigureSubjectRequest
-	26, // 35: thalweg.v1.SchemaService.DecodeRecords:input_type -> thalweg.v1.DecodeRecordsRequest
-	30, // 36: thalweg.v1.SchemaService.EncodeValues:input_type -> thalweg.v1.EncodeValuesRequest
-	32, // 37: thalweg.v1.SchemaService.DescribeRegistry:input_type -> thalweg.v1.DescribeRegistryRequest
-	8,  // 38: thalweg.v1.SchemaService.RegisterSchema:output_type -> thalweg.v1.RegisterSchemaResponse
-	10, // 39: thalweg.v1.SchemaService.FindSchema:output_type -> thalweg.v1.FindSchemaResponse
-	13, // 40: thalweg.v1.SchemaService.CheckSchema:output_type -> thalweg.v1.CheckSchemaResponse
-	15, // 41: thalweg.v1.SchemaService.GetSchema:output_type -> thalweg.v1.GetSchemaResponse
-	17, // 42: thalweg.v1.SchemaService.GetSchemaVersion:output_type -> thalweg.v1.GetSchemaVersionResponse
-	19, // 43: thalweg.v1.SchemaService.ListSchemaVersions:output_type -> thalweg.v1.ListSchemaVersionsResponse
-	21, // 44: thalweg.v1.SchemaService.DeleteSchemaVersions:output_type -> thalweg.v1.DeleteSchemaVersionsResponse
-	23, // 45: thalweg.v1.SchemaService.DescribeSubject:output_type -> thalweg.v1.DescribeSubjectResponse
-	25, // 46: thalweg.v1.SchemaService.ConfigureSubject:output_type -> thalweg.v1.ConfigureSubjectResponse
-	27, // 47: thalweg.v1.SchemaService.DecodeRecords:output_type -> thalweg.v1.DecodeRecordsResponse
-	31, // 48: thalweg.v1.SchemaService.EncodeValues:output_type -> thalweg.v1.EncodeValuesResponse
-	33, // 49: thalweg.v1.SchemaService.DescribeRegistry:output_type -> thalweg.v1.DescribeRegistryResponse
-	38, // [38:50] is the sub-list for method output_type
-	26, // [26:38] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	30, // 25: thalweg.v1.EncodeValuesRequest.origins:type_name -> thalweg.v1.DataOrigin
+	35, // 26: thalweg.v1.DescribeRegistryResponse.subjects:type_name -> thalweg.v1.SubjectUsage
+	5,  // 27: thalweg.v1.ImportSchemasRequest.versions:type_name -> thalweg.v1.SchemaVersion
+	37, // 28: thalweg.v1.ImportSchemasRequest.settings:type_name -> thalweg.v1.ImportedSettings
+	6,  // 29: thalweg.v1.ImportedSettings.settings:type_name -> thalweg.v1.SubjectSettings
+	39, // 30: thalweg.v1.ImportSchemasResponse.versions:type_name -> thalweg.v1.ImportResult
+	39, // 31: thalweg.v1.ImportSchemasResponse.settings:type_name -> thalweg.v1.ImportResult
+	7,  // 32: thalweg.v1.SchemaService.RegisterSchema:input_type -> thalweg.v1.RegisterSchemaRequest
+	9,  // 33: thalweg.v1.SchemaService.FindSchema:input_type -> thalweg.v1.FindSchemaRequest
+	11, // 34: thalweg.v1.SchemaService.CheckSchema:input_type -> thalweg.v1.CheckSchemaRequest
+	14, // 35: thalweg.v1.SchemaService.GetSchema:input_type -> thalweg.v1.GetSchemaRequest
+	16, // 36: thalweg.v1.SchemaService.GetSchemaVersion:input_type -> thalweg.v1.GetSchemaVersionRequest
+	18, // 37: thalweg.v1.SchemaService.ListSchemaVersions:input_type -> thalweg.v1.ListSchemaVersionsRequest
+	20, // 38: thalweg.v1.SchemaService.DeleteSchemaVersions:input_type -> thalweg.v1.DeleteSchemaVersionsRequest
+	22, // 39: thalweg.v1.SchemaService.DescribeSubject:input_type -> thalweg.v1.DescribeSubjectRequest
+	24, // 40: thalweg.v1.SchemaService.ConfigureSubject:input_type -> thalweg.v1.ConfigureSubjectRequest
+	26, // 41: thalweg.v1.SchemaService.DecodeRecords:input_type -> thalweg.v1.DecodeRecordsRequest
+	31, // 42: thalweg.v1.SchemaService.EncodeValues:input_type -> thalweg.v1.EncodeValuesRequest
+	33, // 43: thalweg.v1.SchemaService.DescribeRegistry:input_type -> thalweg.v1.DescribeRegistryRequest
+	36, // 44: thalweg.v1.SchemaService.ImportSchemas:input_type -> thalweg.v1.ImportSchemasRequest
+	8,  // 45: thalweg.v1.SchemaService.RegisterSchema:output_type -> thalweg.v1.RegisterSchemaResponse
+	10, // 46: thalweg.v1.SchemaService.FindSchema:output_type -> thalweg.v1.FindSchemaResponse
+	13, // 47: thalweg.v1.SchemaService.CheckSchema:output_type -> thalweg.v1.CheckSchemaResponse
+	15, // 48: thalweg.v1.SchemaService.GetSchema:output_type -> thalweg.v1.GetSchemaResponse
+	17, // 49: thalweg.v1.SchemaService.GetSchemaVersion:output_type -> thalweg.v1.GetSchemaVersionResponse
+	19, // 50: thalweg.v1.SchemaService.ListSchemaVersions:output_type -> thalweg.v1.ListSchemaVersionsResponse
+	21, // 51: thalweg.v1.SchemaService.DeleteSchemaVersions:output_type -> thalweg.v1.DeleteSchemaVersionsResponse
+	23, // 52: thalweg.v1.SchemaService.DescribeSubject:output_type -> thalweg.v1.DescribeSubjectResponse
+	25, // 53: thalweg.v1.SchemaService.ConfigureSubject:output_type -> thalweg.v1.ConfigureSubjectResponse
+	27, // 54: thalweg.v1.SchemaService.DecodeRecords:output_type -> thalweg.v1.DecodeRecordsResponse
+	32, // 55: thalweg.v1.SchemaService.EncodeValues:output_type -> thalweg.v1.EncodeValuesResponse
+	34, // 56: thalweg.v1.SchemaService.DescribeRegistry:output_type -> thalweg.v1.DescribeRegistryResponse
+	38, // 57: thalweg.v1.SchemaService.ImportSchemas:output_type -> thalweg.v1.ImportSchemasResponse
+	45, // [45:58] is the sub-list for method output_type
+	32, // [32:45] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_schema_proto_init() }
@@ -2590,13 +3064,14 @@ func file_thalweg_v1_schema_proto_init() {
 	file_thalweg_v1_schema_proto_msgTypes[17].OneofWrappers = []any{}
 	file_thalweg_v1_schema_proto_msgTypes[26].OneofWrappers = []any{}
 	file_thalweg_v1_schema_proto_msgTypes[27].OneofWrappers = []any{}
+	file_thalweg_v1_schema_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_schema_proto_rawDesc), len(file_thalweg_v1_schema_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,6 +31,7 @@ const (
 	SchemaService_DecodeRecords_FullMethodName        = "/thalweg.v1.SchemaService/DecodeRecords"
 	SchemaService_EncodeValues_FullMethodName         = "/thalweg.v1.SchemaService/EncodeValues"
 	SchemaService_DescribeRegistry_FullMethodName     = "/thalweg.v1.SchemaService/DescribeRegistry"
+	SchemaService_ImportSchemas_FullMethodName        = "/thalweg.v1.SchemaService/ImportSchemas"
 )
 
 // SchemaServiceClient is the client API for SchemaService service.
@@ -78,6 +79,11 @@ type SchemaServiceClient interface {
 	EncodeValues(ctx context.Context, in *EncodeValuesRequest, opts ...grpc.CallOption) (*EncodeValuesResponse, error)
 	// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
 	DescribeRegistry(ctx context.Context, in *DescribeRegistryRequest, opts ...grpc.CallOption) (*DescribeRegistryResponse, error)
+	// Copies versions and settings from another registry. Versions keep their numbers, ids, GUIDs and texts, even if a
+	// registration would refuse them. If any entry has a problem, nothing changes. The call can be repeated, and does
+	// not need the mode IMPORT.
+	// Errors: MESSAGE_TOO_LARGE (the call would add more than 2 MiB).
+	ImportSchemas(ctx context.Context, in *ImportSchemasRequest, opts ...grpc.CallOption) (*ImportSchemasResponse, error)
 }
 
 type schemaServiceClient struct {
@@ -208,6 +214,16 @@ func (c *schemaServiceClient) DescribeRegistry(ctx context.Context, in *Describe
 	return out, nil
 }
 
+func (c *schemaServiceClient) ImportSchemas(ctx context.Context, in *ImportSchemasRequest, opts ...grpc.CallOption) (*ImportSchemasResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportSchemasResponse)
+	err := c.cc.Invoke(ctx, SchemaService_ImportSchemas_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SchemaServiceServer is the server API for SchemaService service.
 // All implementations must embed UnimplementedSchemaServiceServer
 // for forward compatibility.
@@ -253,6 +269,11 @@ type SchemaServiceServer interface {
 	EncodeValues(context.Context, *EncodeValuesRequest) (*EncodeValuesResponse, error)
 	// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
 	DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error)
+	// Copies versions and settings from another registry. Versions keep their numbers, ids, GUIDs and texts, even if a
+	// registration would refuse them. If any entry has a problem, nothing changes. The call can be repeated, and does
+	// not need the mode IMPORT.
+	// Errors: MESSAGE_TOO_LARGE (the call would add more than 2 MiB).
+	ImportSchemas(context.Context, *ImportSchemasRequest) (*ImportSchemasResponse, error)
 	mustEmbedUnimplementedSchemaServiceServer()
 }
 
@@ -298,6 +319,9 @@ func (UnimplementedSchemaServiceServer) EncodeValues(context.Context, *EncodeVal
 }
 func (UnimplementedSchemaServiceServer) DescribeRegistry(context.Context, *DescribeRegistryRequest) (*DescribeRegistryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeRegistry not implemented")
+}
+func (UnimplementedSchemaServiceServer) ImportSchemas(context.Context, *ImportSchemasRequest) (*ImportSchemasResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportSchemas not implemented")
 }
 func (UnimplementedSchemaServiceServer) mustEmbedUnimplementedSchemaServiceServer() {}
 func (UnimplementedSchemaServiceServer) testEmbeddedByValue()                       {}
@@ -536,6 +560,24 @@ func _SchemaService_DescribeRegistry_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SchemaService_ImportSchemas_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportSchemasRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SchemaServiceServer).ImportSchemas(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SchemaService_ImportSchemas_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SchemaServiceServer).ImportSchemas(ctx, req.(*ImportSchemasRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SchemaService_ServiceDesc is the grpc.ServiceDesc for SchemaService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -590,6 +632,10 @@ var SchemaService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeRegistry",
 			Handler:    _SchemaService_DescribeRegistry_Handler,
+		},
+		{
+			MethodName: "ImportSchemas",
+			Handler:    _SchemaService_ImportSchemas_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

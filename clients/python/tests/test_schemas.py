@@ -8,6 +8,7 @@ import uuid
 from unittest.mock import patch
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
+from google.protobuf.wrappers_pb2 import DoubleValue, FloatValue
 
 import thalweg
 import thalweg.aio
@@ -98,3 +99,21 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
             deliveries = [producer.send(self.client.encode(self.subject, value, schema)) for value in (1, "text", 2)]
         self.assertRaisesRegex(thalweg.Error, "INVALID_RECORD", producer.flush)
         self.assertEqual(deliveries[2].result().offset, 1)
+
+    async def test_a_message_needs_no_indexes_and_keeps_unknown_fields(self) -> None:
+        data = self.client.encode(self.subject, DoubleValue(value=1.5)) + b"\x48\x01"
+        self.assertEqual(self.client.encode(self.subject, self.client.decode(make_record(data), DoubleValue)), data)
+        self.assertRaises(thalweg.InvalidRecord, self.client.decode, make_record(data[:5] + data[6:]), DoubleValue)
+        bare = make_record(data[:5] + data[6:-2])
+        self.assertEqual(self.client.decode(bare, DoubleValue).value, 1.5)
+        self.assertRaises(thalweg.InvalidRecord, self.client.decode, bare, FloatValue)
+
+    async def test_doubtful_schemas_give_warnings(self) -> None:
+        for text, warning in (('{"name": "x"}', "schema of subject"), (r'{"pattern": "\\p{L}"}', "unchecked")):
+            with self.assertLogs("thalweg") as logs:
+                self.assertEqual(self.client.encode(uuid.uuid4().hex, "a", Schema("json", text))[5:], b'"a"')
+            self.assertIn(warning, logs.output[0])
+        tuples = Schema("json", r'{"prefixItems": [{"pattern": "\\p{L}"}], "items": false}')
+        with self.assertLogs("thalweg"):
+            self.client.encode(self.subject, ["a"], tuples)
+        self.assertRaises(thalweg.InvalidRecord, self.client.encode, self.subject, ["a", "b"], tuples)

@@ -1,6 +1,8 @@
 // The payloads of Avro, JSON and Protobuf. The optional packages are imported at their first use.
 
+import { type DescMessage, fromBinary, type Message } from "@bufbuild/protobuf";
 import type { DescriptorProto, FileDescriptorProto } from "@bufbuild/protobuf/wkt";
+import type { Logger } from "./connection.js";
 import { ThalwegError } from "./error.js";
 
 /** Writes the payload of a value. */
@@ -23,13 +25,29 @@ async function optional<Module>(name: string): Promise<Module | undefined> {
   }
 }
 
+/** Puts `_` for the characters that avsc refuses in the names of types. An imported schema can have them. */
+function withValidNames<Schema>(schema: Schema): Schema {
+  if (typeof schema === "string") return schema.replace(/[^\w.]|(?<=^|\.)(?=\d)/g, "_") as Schema;
+  if (Array.isArray(schema)) return schema.map(withValidNames) as Schema;
+  if (!schema) return schema;
+  const copy = { ...schema } as Record<string, unknown>;
+  for (const key of ["name", "namespace", "aliases", "type", "items", "values"]) {
+    if (key in copy) copy[key] = withValidNames(copy[key]);
+  }
+  if (Array.isArray(copy.fields)) {
+    copy.fields = copy.fields.map((field) => ({ ...field, type: withValidNames(field.type) }));
+  }
+  return copy as Schema;
+}
+
 /** Returns the functions that write and read the values of an Avro schema. */
 export async function avro(text: string, references: References): Promise<[Encode, Decode]> {
   const avsc = await optional<typeof import("avsc")>("avsc");
   if (!avsc) throw new ThalwegError("UNSUPPORTED", "Avro needs the package avsc; install it");
   const options = { registry: {}, omitRecordMethods: true };
-  for await (const [, used] of references((name) => name)) avsc.Type.forSchema(JSON.parse(used), options);
-  const type = avsc.Type.forSchema(JSON.parse(text), options);
+  for await (const [, used] of references((name) => name))
+    avsc.Type.forSchema(withValidNames(JSON.parse(used)), options);
+  const type = avsc.Type.forSchema(withValidNames(JSON.parse(text)), options);
   // Confluent's serializers write no length if the whole schema is `bytes`.
   const isBare = type.typeName === "bytes";
   const errorHook = (path: string[], _value: unknown, expected: unknown): never => {
@@ -42,14 +60,42 @@ export async function avro(text: string, references: References): Promise<[Encod
   return [encode, (payload) => (isBare ? payload : type.fromBuffer(payload))];
 }
 
-/** Returns the function that writes JSON. It checks each value if ajv is installed, and knows the draft. */
-export async function jsonEncoder(text: string, references: References): Promise<Encode> {
+/** Returns the function that writes JSON. It checks each value if ajv is installed, and can use the schema. */
+export async function jsonEncoder(text: string, references: References, log: Logger): Promise<Encode> {
+  const checking = await checkingEncoder(text, references).catch((cause) => {
+    if (cause instanceof ThalwegError) throw cause;
+    log.warn(`JSON values are sent unchecked, because ajv cannot use the schema: ${cause}`);
+    return undefined;
+  });
+  return checking ?? ((value) => Buffer.from(JSON.stringify(value)));
+}
+
+/** Like the registry, this also takes a pattern that is valid only without the flag `u`. */
+function regExp(pattern: string, flags: string): RegExp {
+  try {
+    return new RegExp(pattern, flags);
+  } catch {
+    return new RegExp(pattern);
+  }
+}
+// Only ajv's generator of source files uses this.
+regExp.code = "new RegExp";
+
+async function checkingEncoder(text: string, references: References): Promise<Encode | undefined> {
   const schema = JSON.parse(text);
-  const draft = /2019|2020|draft-04/.exec(schema.$schema)?.[0] ?? "ajv";
+  // pydantic writes 2020-12 without saying so. Draft 7 would misread its tuples.
+  const address = schema.$schema ?? (text.includes('"prefixItems"') ? "2020" : "");
+  const draft = /2019|2020|draft-04/.exec(address)?.[0] ?? "ajv";
   const Ajv = draft !== "draft-04" && (await optional<typeof import("ajv").Ajv>(`ajv/dist/${draft}.js`));
-  if (!Ajv) return (value) => Buffer.from(JSON.stringify(value));
+  if (!Ajv) return undefined;
   // The registry has checked the schema. `compile` fetches no $ref.
-  const ajv = new Ajv({ strict: false, validateSchema: false, validateFormats: false, logger: false });
+  const ajv = new Ajv({
+    strict: false,
+    validateSchema: false,
+    validateFormats: false,
+    logger: false,
+    code: { regExp },
+  });
   const resolve: Resolve = (name, outer, at) => ajv.opts.uriResolver.resolve(JSON.parse(outer).$id ?? at, name);
   for await (const [name, used] of references(resolve)) ajv.addSchema(JSON.parse(used), name);
   const fits = ajv.compile(schema);
@@ -76,6 +122,23 @@ export function messageIndexes(file: FileDescriptorProto): Map<string, Buffer[]>
   };
   for (const countsMaps of [true, false]) walk(file.messageType, file.package && `${file.package}.`, [], countsMaps);
   return found;
+}
+
+/** Parses indexes and a payload. Data without indexes is the first message, unless it looks like another one. */
+export function readMessage(data: Buffer, indexes: Map<string, Buffer[]>, type: DescMessage): Message {
+  const name = type.typeName;
+  const isPrefix = (form: Buffer): boolean => form.equals(data.subarray(0, form.length));
+  const forms = indexes.get(name) ?? [];
+  const form = forms.find(isPrefix);
+  if (form) return fromBinary(type, data.subarray(form.length));
+  const isFirst = forms[0]?.[0] === 0;
+  // No field has the number 0, so the first byte of a message is at least 8.
+  const mayBeBare = (data[0] ?? 8) >= 8;
+  if (isFirst && mayBeBare && ![...indexes.values()].flat().some(isPrefix)) {
+    const message = fromBinary(type, data);
+    if (indexes.size === 1 || !message.$unknown?.length) return message;
+  }
+  throw new Error(`it is no message ${name}`);
 }
 
 function varint(number: number): number[] {

@@ -20,6 +20,7 @@ import {
   messageIndexes,
   type References,
   type Resolve,
+  readMessage,
 } from "./formats.js";
 import {
   SchemaFormat,
@@ -151,7 +152,7 @@ export class Schemas {
       }
       const used = this.#references(stored);
       const isJson = stored.format === SchemaFormat.JSON;
-      encode = isJson ? await jsonEncoder(stored.text, used) : (await avro(stored.text, used))[0];
+      encode = isJson ? await jsonEncoder(stored.text, used, this.#connection.log) : (await avro(stored.text, used))[0];
     }
     const { id } = version;
     prefix.writeInt32BE(id, 1);
@@ -163,7 +164,7 @@ export class Schemas {
     const request = { asDescriptor: true, ...(name.length === 4 ? { id: name.readInt32BE() } : { guid }) };
     const { id, schema } = await this.#connection.call(SchemaService.method.getSchema, request);
     const stored = schema as Stored;
-    let indexes: Map<string, Buffer[]> | undefined;
+    let indexes = new Map<string, Buffer[]>();
     let plain: Decode | undefined;
     if (stored.format === SchemaFormat.PROTOBUF) {
       indexes = messageIndexes(fromBinary(FileDescriptorProtoSchema, Buffer.from(stored.text, "base64")));
@@ -176,9 +177,7 @@ export class Schemas {
       refusing(id, () => {
         if (!type && plain) return plain(data);
         if (!type) throw new ThalwegError("INVALID_REQUEST", "the data is Protobuf, so decode needs its type");
-        const form = indexes?.get(type.typeName)?.find((one) => one.equals(data.subarray(0, one.length)));
-        if (!form) throw new Error(`it is no message ${type.typeName}`);
-        return fromBinary(type, data.subarray(form.length));
+        return readMessage(data, indexes, type);
       });
   }
 
@@ -187,7 +186,8 @@ export class Schemas {
   }
 
   async #register(subject: string, schema: MessageInitShape<typeof SchemaSchema>): Promise<SchemaVersion> {
-    const { version } = await this.#connection.call(SchemaService.method.registerSchema, { subject, schema });
+    const { version, warnings } = await this.#connection.call(SchemaService.method.registerSchema, { subject, schema });
+    for (const warning of warnings) this.#connection.log.warn(`schema of subject ${subject}: ${warning}`);
     return version as SchemaVersion;
   }
 

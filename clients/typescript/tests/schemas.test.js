@@ -4,11 +4,12 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
+import { DoubleValueSchema, FloatValueSchema } from "@bufbuild/protobuf/wkt";
 import { Client } from "thalweg";
 import { makeRecord } from "thalweg/testing";
 import { ProduceRequestSchema, ProduceResponseSchema } from "thalweg/v1/producer";
 import { SchemaService } from "thalweg/v1/schema";
-import { messageIndexes } from "../dist/formats.js";
+import { avro as avroCodec, messageIndexes } from "../dist/formats.js";
 
 assert(process.env.THALWEG_BOOTSTRAP, "THALWEG_BOOTSTRAP must name a server for tests");
 const client = new Client();
@@ -85,4 +86,36 @@ test("a record that its topic refuses fails alone", async () => {
     results.map(({ value, reason }) => value?.offset ?? reason.code),
     [0, "INVALID_RECORD", 1],
   );
+});
+
+test("a message needs no indexes, and keeps unknown fields", async () => {
+  const subject = randomUUID();
+  const data = Buffer.concat([await client.encode(subject, { value: 1.5 }, DoubleValueSchema), Buffer.of(0x48, 1)]);
+  const withoutIndexes = Buffer.concat([data.subarray(0, 5), data.subarray(6)]);
+  await assert.rejects(client.decode(makeRecord({ value: withoutIndexes }), DoubleValueSchema), /is no message/);
+  const bare = makeRecord({ value: withoutIndexes.subarray(0, -2) });
+  assert.equal((await client.decode(bare, DoubleValueSchema)).value, 1.5);
+  const read = await client.decode(makeRecord({ value: data }), DoubleValueSchema);
+  assert.deepEqual(await client.encode(subject, read, DoubleValueSchema), data);
+  await assert.rejects(client.decode(bare, FloatValueSchema), { code: "INVALID_RECORD" });
+});
+
+test("doubtful schemas work, and give warnings", async (t) => {
+  const warnings = [];
+  const own = new Client(undefined, { logger: { warn: (text) => warnings.push(text) } });
+  t.after(() => own.close());
+  const encode = (value, schema) => own.encode(randomUUID(), value, { format: "json", text: JSON.stringify(schema) });
+  await encode("a", { name: "x" });
+  assert.match(warnings[0], /schema of subject/);
+  await encode(2, { minimum: 1, exclusiveMinimum: true });
+  assert.match(warnings.at(-1), /unchecked/);
+  await encode([1], { prefixItems: [{}], items: false });
+  await assert.rejects(encode("a b", { pattern: "^[\\w-.]+$" }), { code: "INVALID_RECORD" });
+});
+
+test("Avro is read with the names that an imported schema can have", async () => {
+  const fields = [{ name: "next", type: ["null", "my-db.1.Row"] }];
+  const schema = { type: "record", name: "Row", namespace: "my-db.1", fields };
+  const [, read] = await avroCodec(JSON.stringify(schema), () => []);
+  assert.equal(JSON.stringify(read(Buffer.of(2, 0))), '{"next":{"next":null}}');
 });

@@ -24,6 +24,10 @@ const formats = `date date-time duration email hostname ipv4 ipv6 iri iri-refere
 func New(text string, references iter.Seq2[string, string]) (func(any) ([]byte, error), func([]byte, any) error, error) {
 	compiler := jsonschema.NewCompiler()
 	compiler.DefaultDraft(jsonschema.Draft7)
+	// pydantic writes 2020-12 without saying so. Draft 7 would misread its tuples.
+	if strings.Contains(text, `"prefixItems"`) {
+		compiler.DefaultDraft(jsonschema.Draft2020)
+	}
 	// The default loader reads files.
 	compiler.UseLoader(jsonschema.SchemeURLLoader{})
 	// As in the other libraries, a format is not checked.

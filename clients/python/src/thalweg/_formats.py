@@ -2,18 +2,24 @@
 
 import io
 import json
+import re
 from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
 from typing import Any
 
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
+from google.protobuf.message import Message
+from google.protobuf.unknown_fields import UnknownFieldSet
 
-from ._errors import Error
+from ._errors import Error, log
 
 Encode = Callable[[Any], bytes]
 Decode = Callable[[bytes], Any]
 References = Iterable[tuple[str, str]]
 """The names and texts of the schemas that a schema uses. Each comes after those that it uses."""
+
+# The check of a $ref can go on with the plain validator of another draft.
+_KEYWORDS_WITH_PATTERNS = {"pattern", "patternProperties", "additionalProperties", "unevaluatedProperties", "$ref"}
 
 
 def avro(text: str, references: References) -> tuple[Encode, Decode]:
@@ -53,7 +59,12 @@ def json_encoder(text: str, references: References) -> Encode:
     registry = referencing.Registry()
     for name, used in references:
         registry = registry.with_resource(name, referencing.Resource.from_contents(json.loads(used), drafts.DRAFT7))
-    validator = jsonschema.validators.validator_for(schema, jsonschema.Draft7Validator)(schema, registry=registry)
+    # pydantic writes 2020-12 without saying so. Draft 7 would misread its tuples.
+    default = jsonschema.Draft202012Validator if '"prefixItems"' in text else jsonschema.Draft7Validator
+    draft = jsonschema.validators.validator_for(schema, default)
+    keywords = draft.VALIDATORS.keys() & _KEYWORDS_WITH_PATTERNS
+    tolerant = jsonschema.validators.extend(draft, {name: _tolerant(draft.VALIDATORS[name]) for name in keywords})
+    validator = tolerant(schema, registry=registry)
 
     def encode(value: object) -> bytes:
         payload = _to_json(value)
@@ -62,6 +73,21 @@ def json_encoder(text: str, references: References) -> Encode:
         return payload
 
     return encode
+
+
+def _tolerant(check: Callable[..., Iterable[Exception]]) -> Callable[..., Iterable[Exception]]:
+    """Lets the check of a keyword skip the patterns of JavaScript that Python lacks, with one warning for each."""
+    warned: set[object] = set()
+
+    def tolerant(*arguments: object) -> Iterator[Exception]:
+        try:
+            yield from check(*arguments)
+        except re.error as cause:
+            if cause.pattern not in warned:
+                warned.add(cause.pattern)
+                log.warning("the pattern %r of a JSON Schema stays unchecked: %s", cause.pattern, cause)
+
+    return tolerant
 
 
 def _to_json(value: object) -> bytes:
@@ -86,6 +112,22 @@ def message_indexes(descriptor: bytes) -> dict[str, list[bytes]]:
             forms = found.setdefault(name, [b"\0"] if path == [0] else [])
             forms.append(b"".join(_varint(2 * number) for number in (len(path), *path)))
     return found
+
+
+def read_message(data: bytes, indexes: dict[str, list[bytes]], kind: type[Message]) -> Message:
+    """Parses indexes and a payload. Data without indexes is the first message, unless it looks like another one."""
+    name = kind.DESCRIPTOR.full_name
+    forms = indexes.get(name, [])
+    for form in forms:
+        if data.startswith(form):
+            return kind.FromString(data[len(form) :])
+    # No field has the number 0, so the first byte of a message is at least 8.
+    may_be_bare = not data or data[0] >= 8
+    if may_be_bare and b"\0" in forms and not any(data.startswith(tuple(other)) for other in indexes.values()):
+        message = kind.FromString(data)
+        if len(indexes) == 1 or not UnknownFieldSet(message):
+            return message
+    raise ValueError(f"it is no message {name}")
 
 
 def _varint(number: int) -> bytes:

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 
 from . import _formats
 from ._connection import Connection
-from ._errors import Error, InvalidRecord
+from ._errors import Error, InvalidRecord, log
 from ._records import Record
 from .v1 import schema_pb2 as pb
 
@@ -166,10 +166,7 @@ class Schemas:
                 if not plain:
                     raise Error("INVALID_REQUEST", "the data is Protobuf, so decode needs the class of its message")
                 return plain(data)
-            for form in indexes.get(kind.DESCRIPTOR.full_name, ()):
-                if data.startswith(form):
-                    return kind.FromString(data[len(form) :])
-            raise ValueError(f"it is no message {kind.DESCRIPTOR.full_name}")
+            return _formats.read_message(data, indexes, kind)
 
         return _refusing(decode, found.id)
 
@@ -180,7 +177,10 @@ class Schemas:
         self, subject: str, kind: pb.SchemaFormat, text: str, used: Iterable[pb.SchemaReference]
     ) -> pb.SchemaVersion:
         request = pb.RegisterSchemaRequest(subject=subject, schema=pb.Schema(format=kind, text=text, references=used))
-        return self._connection.call("SchemaService/RegisterSchema", request, pb.RegisterSchemaResponse).version
+        answer = self._connection.call("SchemaService/RegisterSchema", request, pb.RegisterSchemaResponse)
+        for warning in answer.warnings:
+            log.warning("schema of subject %s: %s", subject, warning)
+        return answer.version
 
     def _register_file(self, subject: str, file: FileDescriptor, versions: dict[str, int]) -> pb.SchemaVersion:
         """Registers the imports first, each with its path as the subject."""

@@ -338,7 +338,7 @@ class ListOffsetsResult(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., log_start_offset: _Optional[int] = ..., log_bytes: _Optional[int] = ...) -> None: ...
 
 class SearchRequest(_message.Message):
-    __slots__ = ("topic", "topic_id", "ranges", "filter", "backwards", "isolation_level", "max_records", "max_bytes", "max_searched_bytes", "max_time_ms", "decode")
+    __slots__ = ("topic", "topic_id", "ranges", "filter", "backwards", "isolation_level", "max_records", "max_bytes", "max_searched_bytes", "max_time_ms", "decode", "iso_times")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
@@ -350,6 +350,7 @@ class SearchRequest(_message.Message):
     MAX_SEARCHED_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     DECODE_FIELD_NUMBER: _ClassVar[int]
+    ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: bytes
     ranges: _containers.RepeatedCompositeFieldContainer[SearchRange]
@@ -361,7 +362,8 @@ class SearchRequest(_message.Message):
     max_searched_bytes: int
     max_time_ms: int
     decode: bool
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ..., decode: bool = ...) -> None: ...
+    iso_times: bool
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ..., decode: bool = ..., iso_times: bool = ...) -> None: ...
 
 class SearchRange(_message.Message):
     __slots__ = ("partition", "first_offset", "end_offset")

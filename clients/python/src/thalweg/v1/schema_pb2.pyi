@@ -117,12 +117,14 @@ class RegisterSchemaRequest(_message.Message):
     def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., normalize: bool = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., guid: _Optional[str] = ...) -> None: ...
 
 class RegisterSchemaResponse(_message.Message):
-    __slots__ = ("version", "is_new")
+    __slots__ = ("version", "is_new", "warnings")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     IS_NEW_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     version: SchemaVersion
     is_new: bool
-    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., is_new: bool = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., is_new: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FindSchemaRequest(_message.Message):
     __slots__ = ("subject", "schema", "include_deleted", "as_descriptor")
@@ -163,10 +165,12 @@ class SchemaImport(_message.Message):
     def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ...) -> None: ...
 
 class CheckSchemaResponse(_message.Message):
-    __slots__ = ("problems",)
+    __slots__ = ("problems", "warnings")
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     problems: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, problems: _Optional[_Iterable[str]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, problems: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetSchemaRequest(_message.Message):
     __slots__ = ("id", "guid", "as_descriptor")
@@ -291,16 +295,20 @@ class ConfigureSubjectResponse(_message.Message):
     def __init__(self, before: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ..., after: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ...) -> None: ...
 
 class DecodeRecordsRequest(_message.Message):
-    __slots__ = ("records",)
+    __slots__ = ("records", "iso_times")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
+    ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
-    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ...) -> None: ...
+    iso_times: bool
+    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., iso_times: bool = ...) -> None: ...
 
 class DecodeRecordsResponse(_message.Message):
-    __slots__ = ("records",)
+    __slots__ = ("records", "iso_times")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
+    ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[DecodedRecord]
-    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ...) -> None: ...
+    iso_times: bool
+    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ..., iso_times: bool = ...) -> None: ...
 
 class DecodedRecord(_message.Message):
     __slots__ = ("key", "value")
@@ -311,56 +319,76 @@ class DecodedRecord(_message.Message):
     def __init__(self, key: _Optional[_Union[DecodedData, _Mapping]] = ..., value: _Optional[_Union[DecodedData, _Mapping]] = ...) -> None: ...
 
 class DecodedData(_message.Message):
-    __slots__ = ("json", "problem", "schema_id", "format", "names_schema")
+    __slots__ = ("json", "problem", "schema_id", "format", "names_schema", "schema_guid", "message")
     JSON_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     NAMES_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_GUID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
     json: str
     problem: str
     schema_id: int
     format: SchemaFormat
     names_schema: bool
-    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ..., names_schema: bool = ...) -> None: ...
+    schema_guid: str
+    message: str
+    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ..., names_schema: bool = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+
+class DataOrigin(_message.Message):
+    __slots__ = ("schema_id", "schema_guid", "message")
+    SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_GUID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    schema_id: int
+    schema_guid: str
+    message: str
+    def __init__(self, schema_id: _Optional[int] = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class EncodeValuesRequest(_message.Message):
-    __slots__ = ("subject", "version", "message", "json")
+    __slots__ = ("subject", "version", "message", "json", "origins")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     JSON_FIELD_NUMBER: _ClassVar[int]
+    ORIGINS_FIELD_NUMBER: _ClassVar[int]
     subject: str
     version: int
     message: str
     json: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    origins: _containers.RepeatedCompositeFieldContainer[DataOrigin]
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ...) -> None: ...
 
 class EncodeValuesResponse(_message.Message):
-    __slots__ = ("values", "id", "version")
+    __slots__ = ("values", "id", "version", "used_origins")
     VALUES_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    USED_ORIGINS_FIELD_NUMBER: _ClassVar[int]
     values: _containers.RepeatedScalarFieldContainer[bytes]
     id: int
     version: int
-    def __init__(self, values: _Optional[_Iterable[bytes]] = ..., id: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    used_origins: bool
+    def __init__(self, values: _Optional[_Iterable[bytes]] = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., used_origins: bool = ...) -> None: ...
 
 class DescribeRegistryRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class DescribeRegistryResponse(_message.Message):
-    __slots__ = ("bytes", "max_bytes", "highest_id", "subjects")
+    __slots__ = ("bytes", "max_bytes", "highest_id", "subjects", "subjects_without_versions")
     BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     HIGHEST_ID_FIELD_NUMBER: _ClassVar[int]
     SUBJECTS_FIELD_NUMBER: _ClassVar[int]
+    SUBJECTS_WITHOUT_VERSIONS_FIELD_NUMBER: _ClassVar[int]
     bytes: int
     max_bytes: int
     highest_id: int
     subjects: _containers.RepeatedCompositeFieldContainer[SubjectUsage]
-    def __init__(self, bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., highest_id: _Optional[int] = ..., subjects: _Optional[_Iterable[_Union[SubjectUsage, _Mapping]]] = ...) -> None: ...
+    subjects_without_versions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., highest_id: _Optional[int] = ..., subjects: _Optional[_Iterable[_Union[SubjectUsage, _Mapping]]] = ..., subjects_without_versions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SubjectUsage(_message.Message):
     __slots__ = ("subject", "bytes", "version_count")
@@ -371,3 +399,47 @@ class SubjectUsage(_message.Message):
     bytes: int
     version_count: int
     def __init__(self, subject: _Optional[str] = ..., bytes: _Optional[int] = ..., version_count: _Optional[int] = ...) -> None: ...
+
+class ImportSchemasRequest(_message.Message):
+    __slots__ = ("versions", "settings", "highest_id", "dry_run")
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    HIGHEST_ID_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    versions: _containers.RepeatedCompositeFieldContainer[SchemaVersion]
+    settings: _containers.RepeatedCompositeFieldContainer[ImportedSettings]
+    highest_id: int
+    dry_run: bool
+    def __init__(self, versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping]]] = ..., settings: _Optional[_Iterable[_Union[ImportedSettings, _Mapping]]] = ..., highest_id: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+
+class ImportedSettings(_message.Message):
+    __slots__ = ("subject", "settings")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    settings: SubjectSettings
+    def __init__(self, subject: _Optional[str] = ..., settings: _Optional[_Union[SubjectSettings, _Mapping]] = ...) -> None: ...
+
+class ImportSchemasResponse(_message.Message):
+    __slots__ = ("versions", "settings", "free_bytes")
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    versions: _containers.RepeatedCompositeFieldContainer[ImportResult]
+    settings: _containers.RepeatedCompositeFieldContainer[ImportResult]
+    free_bytes: int
+    def __init__(self, versions: _Optional[_Iterable[_Union[ImportResult, _Mapping]]] = ..., settings: _Optional[_Iterable[_Union[ImportResult, _Mapping]]] = ..., free_bytes: _Optional[int] = ...) -> None: ...
+
+class ImportResult(_message.Message):
+    __slots__ = ("problem", "warnings", "is_copied", "is_deleted", "added_bytes")
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    IS_COPIED_FIELD_NUMBER: _ClassVar[int]
+    IS_DELETED_FIELD_NUMBER: _ClassVar[int]
+    ADDED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    problem: str
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    is_copied: bool
+    is_deleted: bool
+    added_bytes: int
+    def __init__(self, problem: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., is_copied: bool = ..., is_deleted: bool = ..., added_bytes: _Optional[int] = ...) -> None: ...

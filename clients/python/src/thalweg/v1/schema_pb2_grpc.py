@@ -99,6 +99,11 @@ class SchemaServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryResponse.FromString,
                 _registered_method=True)
+        self.ImportSchemas = channel.unary_unary(
+                '/thalweg.v1.SchemaService/ImportSchemas',
+                request_serializer=thalweg_dot_v1_dot_schema__pb2.ImportSchemasRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_schema__pb2.ImportSchemasResponse.FromString,
+                _registered_method=True)
 
 
 class SchemaServiceServicer(object):
@@ -204,6 +209,16 @@ class SchemaServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ImportSchemas(self, request, context):
+        """Copies versions and settings from another registry. Versions keep their numbers, ids, GUIDs and texts, even if a
+        registration would refuse them. If any entry has a problem, nothing changes. The call can be repeated, and does
+        not need the mode IMPORT.
+        Errors: MESSAGE_TOO_LARGE (the call would add more than 2 MiB).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SchemaServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -266,6 +281,11 @@ def add_SchemaServiceServicer_to_server(servicer, server):
                     servicer.DescribeRegistry,
                     request_deserializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_schema__pb2.DescribeRegistryResponse.SerializeToString,
+            ),
+            'ImportSchemas': grpc.unary_unary_rpc_method_handler(
+                    servicer.ImportSchemas,
+                    request_deserializer=thalweg_dot_v1_dot_schema__pb2.ImportSchemasRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_schema__pb2.ImportSchemasResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -597,6 +617,33 @@ class SchemaService(object):
             '/thalweg.v1.SchemaService/DescribeRegistry',
             thalweg_dot_v1_dot_schema__pb2.DescribeRegistryRequest.SerializeToString,
             thalweg_dot_v1_dot_schema__pb2.DescribeRegistryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ImportSchemas(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.SchemaService/ImportSchemas',
+            thalweg_dot_v1_dot_schema__pb2.ImportSchemasRequest.SerializeToString,
+            thalweg_dot_v1_dot_schema__pb2.ImportSchemasResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/schema.proto.
  */
 export const file_thalweg_v1_schema: GenFile = /*@__PURE__*/
-  fileDesc("Chd0aGFsd2VnL3YxL3NjaGVtYS5wcm90bxIKdGhhbHdlZy52MSKVAQoGU2NoZW1hEigKBmZvcm1hdBgBIAEoDjIYLnRoYWx3ZWcudjEuU2NoZW1hRm9ybWF0EgwKBHRleHQYAiABKAkSLwoKcmVmZXJlbmNlcxgDIAMoCzIbLnRoYWx3ZWcudjEuU2NoZW1hUmVmZXJlbmNlEhAKCG1ldGFkYXRhGAQgASgJEhAKCHJ1bGVfc2V0GAUgASgJIkEKD1NjaGVtYVJlZmVyZW5jZRIMCgRuYW1lGAEgASgJEg8KB3N1YmplY3QYAiABKAkSDwoHdmVyc2lvbhgDIAEoBSKDAQoNU2NoZW1hVmVyc2lvbhIPCgdzdWJqZWN0GAEgASgJEg8KB3ZlcnNpb24YAiABKAUSCgoCaWQYAyABKAUSDAoEZ3VpZBgEIAEoCRIiCgZzY2hlbWEYBSABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRISCgppc19kZWxldGVkGAYgASgIIpABCg9TdWJqZWN0U2V0dGluZ3MSMAoNY29tcGF0aWJpbGl0eRgBIAEoDjIZLnRoYWx3ZWcudjEuQ29tcGF0aWJpbGl0eRIWCglub3JtYWxpemUYAiABKAhIAIgBARIlCgRtb2RlGAMgASgOMhcudGhhbHdlZy52MS5TdWJqZWN0TW9kZUIMCgpfbm9ybWFsaXplIqcBChVSZWdpc3RlclNjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIRCglub3JtYWxpemUYAyABKAgSDwoCaWQYBCABKAVIAIgBARIUCgd2ZXJzaW9uGAUgASgFSAGIAQESDAoEZ3VpZBgGIAEoCUIFCgNfaWRCCgoIX3ZlcnNpb24iVAoWUmVnaXN0ZXJTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEg4KBmlzX25ldxgCIAEoCCJ4ChFGaW5kU2NoZW1hUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hEhcKD2luY2x1ZGVfZGVsZXRlZBgDIAEoCBIVCg1hc19kZXNjcmlwdG9yGAQgASgIIkAKEkZpbmRTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uIpYBChJDaGVja1NjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIUCgd2ZXJzaW9uGAMgASgFSACIAQESKQoHaW1wb3J0cxgEIAMoCzIYLnRoYWx3ZWcudjEuU2NoZW1hSW1wb3J0QgoKCF92ZXJzaW9uIkMKDFNjaGVtYUltcG9ydBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hIicKE0NoZWNrU2NoZW1hUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkiQwoQR2V0U2NoZW1hUmVxdWVzdBIKCgJpZBgBIAEoBRIMCgRndWlkGAIgASgJEhUKDWFzX2Rlc2NyaXB0b3IYAyABKAgiUQoRR2V0U2NoZW1hUmVzcG9uc2USCgoCaWQYASABKAUSDAoEZ3VpZBgCIAEoCRIiCgZzY2hlbWEYAyABKAsyEi50aGFsd2VnLnYxLlNjaGVtYSKYAQoXR2V0U2NoZW1hVmVyc2lvblJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESFwoPaW5jbHVkZV9kZWxldGVkGAMgASgIEhUKDWFzX2Rlc2NyaXB0b3IYBCABKAgSGgoSd2l0aF9yZWZlcmVuY2VkX2J5GAUgASgIQgoKCF92ZXJzaW9uIl0KGEdldFNjaGVtYVZlcnNpb25SZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEhUKDXJlZmVyZW5jZWRfYnkYAiADKAUizgEKGUxpc3RTY2hlbWFWZXJzaW9uc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIWCg5zdWJqZWN0X3ByZWZpeBgCIAEoCRIPCgJpZBgDIAEoBUgAiAEBEhcKD2luY2x1ZGVfZGVsZXRlZBgEIAEoCBITCgtsYXRlc3Rfb25seRgFIAEoCBIUCgx3aXRoX3NjaGVtYXMYBiABKAgSFQoNYWZ0ZXJfc3ViamVjdBgHIAEoCRIVCg1hZnRlcl92ZXJzaW9uGAggASgFQgUKA19pZCJbChpMaXN0U2NoZW1hVmVyc2lvbnNSZXNwb25zZRIrCgh2ZXJzaW9ucxgBIAMoCzIZLnRoYWx3ZWcudjEuU2NoZW1hVmVyc2lvbhIQCghoYXNfbW9yZRgCIAEoCCJjChtEZWxldGVTY2hlbWFWZXJzaW9uc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESEQoJcGVybWFuZW50GAMgASgIQgoKCF92ZXJzaW9uIjAKHERlbGV0ZVNjaGVtYVZlcnNpb25zUmVzcG9uc2USEAoIdmVyc2lvbnMYASADKAUiKQoWRGVzY3JpYmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJInMKF0Rlc2NyaWJlU3ViamVjdFJlc3BvbnNlEigKA293bhgBIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEi4KCWVmZmVjdGl2ZRgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzIocBChdDb25maWd1cmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEigKA3NldBgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEg0KBXVuc2V0GAMgAygJEg0KBWZvcmNlGAQgASgIEhMKC2JlZ2luX2VtcHR5GAUgASgIIoMBChhDb25maWd1cmVTdWJqZWN0UmVzcG9uc2USMwoGYmVmb3JlGAEgASgLMiMudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXNwb25zZRIyCgVhZnRlchgCIAEoCzIjLnRoYWx3ZWcudjEuRGVzY3JpYmVTdWJqZWN0UmVzcG9uc2UiOwoURGVjb2RlUmVjb3Jkc1JlcXVlc3QSIwoHcmVjb3JkcxgBIAMoCzISLnRoYWx3ZWcudjEuUmVjb3JkIkMKFURlY29kZVJlY29yZHNSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkudGhhbHdlZy52MS5EZWNvZGVkUmVjb3JkIl0KDURlY29kZWRSZWNvcmQSJAoDa2V5GAEgASgLMhcudGhhbHdlZy52MS5EZWNvZGVkRGF0YRImCgV2YWx1ZRgCIAEoCzIXLnRoYWx3ZWcudjEuRGVjb2RlZERhdGEikgEKC0RlY29kZWREYXRhEgwKBGpzb24YASABKAkSDwoHcHJvYmxlbRgCIAEoCRIWCglzY2hlbWFfaWQYAyABKAVIAIgBARIoCgZmb3JtYXQYBCABKA4yGC50aGFsd2VnLnYxLlNjaGVtYUZvcm1hdBIUCgxuYW1lc19zY2hlbWEYBSABKAhCDAoKX3NjaGVtYV9pZCJnChNFbmNvZGVWYWx1ZXNSZXF1ZXN0Eg8KB3N1YmplY3QYASABKAkSFAoHdmVyc2lvbhgCIAEoBUgAiAEBEg8KB21lc3NhZ2UYAyABKAkSDAoEanNvbhgEIAMoDEIKCghfdmVyc2lvbiJDChRFbmNvZGVWYWx1ZXNSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwSCgoCaWQYAiABKAUSDwoHdmVyc2lvbhgDIAEoBSIZChdEZXNjcmliZVJlZ2lzdHJ5UmVxdWVzdCJ8ChhEZXNjcmliZVJlZ2lzdHJ5UmVzcG9uc2USDQoFYnl0ZXMYASABKAQSEQoJbWF4X2J5dGVzGAIgASgEEhIKCmhpZ2hlc3RfaWQYAyABKAUSKgoIc3ViamVjdHMYBCADKAsyGC50aGFsd2VnLnYxLlN1YmplY3RVc2FnZSJFCgxTdWJqZWN0VXNhZ2USDwoHc3ViamVjdBgBIAEoCRINCgVieXRlcxgCIAEoBBIVCg12ZXJzaW9uX2NvdW50GAMgASgNKnkKDFNjaGVtYUZvcm1hdBIdChlTQ0hFTUFfRk9STUFUX1VOU1BFQ0lGSUVEEAASFgoSU0NIRU1BX0ZPUk1BVF9BVlJPEAESGgoWU0NIRU1BX0ZPUk1BVF9QUk9UT0JVRhACEhYKElNDSEVNQV9GT1JNQVRfSlNPThADKoUCCg1Db21wYXRpYmlsaXR5Eh0KGUNPTVBBVElCSUxJVFlfVU5TUEVDSUZJRUQQABIWChJDT01QQVRJQklMSVRZX05PTkUQARIaChZDT01QQVRJQklMSVRZX0JBQ0tXQVJEEAISJQohQ09NUEFUSUJJTElUWV9CQUNLV0FSRF9UUkFOU0lUSVZFEAMSGQoVQ09NUEFUSUJJTElUWV9GT1JXQVJEEAQSJAogQ09NUEFUSUJJTElUWV9GT1JXQVJEX1RSQU5TSVRJVkUQBRIWChJDT01QQVRJQklMSVRZX0ZVTEwQBhIhCh1DT01QQVRJQklMSVRZX0ZVTExfVFJBTlNJVElWRRAHKp8BCgtTdWJqZWN0TW9kZRIcChhTVUJKRUNUX01PREVfVU5TUEVDSUZJRUQQABIaChZTVUJKRUNUX01PREVfUkVBRFdSSVRFEAESGQoVU1VCSkVDVF9NT0RFX1JFQURPTkxZEAISIgoeU1VCSkVDVF9NT0RFX1JFQURPTkxZX09WRVJSSURFEAMSFwoTU1VCSkVDVF9NT0RFX0lNUE9SVBAEMsEICg1TY2hlbWFTZXJ2aWNlElcKDlJlZ2lzdGVyU2NoZW1hEiEudGhhbHdlZy52MS5SZWdpc3RlclNjaGVtYVJlcXVlc3QaIi50aGFsd2VnLnYxLlJlZ2lzdGVyU2NoZW1hUmVzcG9uc2USSwoKRmluZFNjaGVtYRIdLnRoYWx3ZWcudjEuRmluZFNjaGVtYVJlcXVlc3QaHi50aGFsd2VnLnYxLkZpbmRTY2hlbWFSZXNwb25zZRJOCgtDaGVja1NjaGVtYRIeLnRoYWx3ZWcudjEuQ2hlY2tTY2hlbWFSZXF1ZXN0Gh8udGhhbHdlZy52MS5DaGVja1NjaGVtYVJlc3BvbnNlEkgKCUdldFNjaGVtYRIcLnRoYWx3ZWcudjEuR2V0U2NoZW1hUmVxdWVzdBodLnRoYWx3ZWcudjEuR2V0U2NoZW1hUmVzcG9uc2USXQoQR2V0U2NoZW1hVmVyc2lvbhIjLnRoYWx3ZWcudjEuR2V0U2NoZW1hVmVyc2lvblJlcXVlc3QaJC50aGFsd2VnLnYxLkdldFNjaGVtYVZlcnNpb25SZXNwb25zZRJjChJMaXN0U2NoZW1hVmVyc2lvbnMSJS50aGFsd2VnLnYxLkxpc3RTY2hlbWFWZXJzaW9uc1JlcXVlc3QaJi50aGFsd2VnLnYxLkxpc3RTY2hlbWFWZXJzaW9uc1Jlc3BvbnNlEmkKFERlbGV0ZVNjaGVtYVZlcnNpb25zEicudGhhbHdlZy52MS5EZWxldGVTY2hlbWFWZXJzaW9uc1JlcXVlc3QaKC50aGFsd2VnLnYxLkRlbGV0ZVNjaGVtYVZlcnNpb25zUmVzcG9uc2USWgoPRGVzY3JpYmVTdWJqZWN0EiIudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXF1ZXN0GiMudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXNwb25zZRJdChBDb25maWd1cmVTdWJqZWN0EiMudGhhbHdlZy52MS5Db25maWd1cmVTdWJqZWN0UmVxdWVzdBokLnRoYWx3ZWcudjEuQ29uZmlndXJlU3ViamVjdFJlc3BvbnNlElQKDURlY29kZVJlY29yZHMSIC50aGFsd2VnLnYxLkRlY29kZVJlY29yZHNSZXF1ZXN0GiEudGhhbHdlZy52MS5EZWNvZGVSZWNvcmRzUmVzcG9uc2USUQoMRW5jb2RlVmFsdWVzEh8udGhhbHdlZy52MS5FbmNvZGVWYWx1ZXNSZXF1ZXN0GiAudGhhbHdlZy52MS5FbmNvZGVWYWx1ZXNSZXNwb25zZRJdChBEZXNjcmliZVJlZ2lzdHJ5EiMudGhhbHdlZy52MS5EZXNjcmliZVJlZ2lzdHJ5UmVxdWVzdBokLnRoYWx3ZWcudjEuRGVzY3JpYmVSZWdpc3RyeVJlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
+  fileDesc("Chd0aGFsd2VnL3YxL3NjaGVtYS5wcm90bxIKdGhhbHdlZy52MSKVAQoGU2NoZW1hEigKBmZvcm1hdBgBIAEoDjIYLnRoYWx3ZWcudjEuU2NoZW1hRm9ybWF0EgwKBHRleHQYAiABKAkSLwoKcmVmZXJlbmNlcxgDIAMoCzIbLnRoYWx3ZWcudjEuU2NoZW1hUmVmZXJlbmNlEhAKCG1ldGFkYXRhGAQgASgJEhAKCHJ1bGVfc2V0GAUgASgJIkEKD1NjaGVtYVJlZmVyZW5jZRIMCgRuYW1lGAEgASgJEg8KB3N1YmplY3QYAiABKAkSDwoHdmVyc2lvbhgDIAEoBSKDAQoNU2NoZW1hVmVyc2lvbhIPCgdzdWJqZWN0GAEgASgJEg8KB3ZlcnNpb24YAiABKAUSCgoCaWQYAyABKAUSDAoEZ3VpZBgEIAEoCRIiCgZzY2hlbWEYBSABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRISCgppc19kZWxldGVkGAYgASgIIpABCg9TdWJqZWN0U2V0dGluZ3MSMAoNY29tcGF0aWJpbGl0eRgBIAEoDjIZLnRoYWx3ZWcudjEuQ29tcGF0aWJpbGl0eRIWCglub3JtYWxpemUYAiABKAhIAIgBARIlCgRtb2RlGAMgASgOMhcudGhhbHdlZy52MS5TdWJqZWN0TW9kZUIMCgpfbm9ybWFsaXplIqcBChVSZWdpc3RlclNjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIRCglub3JtYWxpemUYAyABKAgSDwoCaWQYBCABKAVIAIgBARIUCgd2ZXJzaW9uGAUgASgFSAGIAQESDAoEZ3VpZBgGIAEoCUIFCgNfaWRCCgoIX3ZlcnNpb24iZgoWUmVnaXN0ZXJTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEg4KBmlzX25ldxgCIAEoCBIQCgh3YXJuaW5ncxgDIAMoCSJ4ChFGaW5kU2NoZW1hUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hEhcKD2luY2x1ZGVfZGVsZXRlZBgDIAEoCBIVCg1hc19kZXNjcmlwdG9yGAQgASgIIkAKEkZpbmRTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uIpYBChJDaGVja1NjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIUCgd2ZXJzaW9uGAMgASgFSACIAQESKQoHaW1wb3J0cxgEIAMoCzIYLnRoYWx3ZWcudjEuU2NoZW1hSW1wb3J0QgoKCF92ZXJzaW9uIkMKDFNjaGVtYUltcG9ydBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hIjkKE0NoZWNrU2NoZW1hUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkSEAoId2FybmluZ3MYAiADKAkiQwoQR2V0U2NoZW1hUmVxdWVzdBIKCgJpZBgBIAEoBRIMCgRndWlkGAIgASgJEhUKDWFzX2Rlc2NyaXB0b3IYAyABKAgiUQoRR2V0U2NoZW1hUmVzcG9uc2USCgoCaWQYASABKAUSDAoEZ3VpZBgCIAEoCRIiCgZzY2hlbWEYAyABKAsyEi50aGFsd2VnLnYxLlNjaGVtYSKYAQoXR2V0U2NoZW1hVmVyc2lvblJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESFwoPaW5jbHVkZV9kZWxldGVkGAMgASgIEhUKDWFzX2Rlc2NyaXB0b3IYBCABKAgSGgoSd2l0aF9yZWZlcmVuY2VkX2J5GAUgASgIQgoKCF92ZXJzaW9uIl0KGEdldFNjaGVtYVZlcnNpb25SZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEhUKDXJlZmVyZW5jZWRfYnkYAiADKAUizgEKGUxpc3RTY2hlbWFWZXJzaW9uc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIWCg5zdWJqZWN0X3ByZWZpeBgCIAEoCRIPCgJpZBgDIAEoBUgAiAEBEhcKD2luY2x1ZGVfZGVsZXRlZBgEIAEoCBITCgtsYXRlc3Rfb25seRgFIAEoCBIUCgx3aXRoX3NjaGVtYXMYBiABKAgSFQoNYWZ0ZXJfc3ViamVjdBgHIAEoCRIVCg1hZnRlcl92ZXJzaW9uGAggASgFQgUKA19pZCJbChpMaXN0U2NoZW1hVmVyc2lvbnNSZXNwb25zZRIrCgh2ZXJzaW9ucxgBIAMoCzIZLnRoYWx3ZWcudjEuU2NoZW1hVmVyc2lvbhIQCghoYXNfbW9yZRgCIAEoCCJjChtEZWxldGVTY2hlbWFWZXJzaW9uc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESEQoJcGVybWFuZW50GAMgASgIQgoKCF92ZXJzaW9uIjAKHERlbGV0ZVNjaGVtYVZlcnNpb25zUmVzcG9uc2USEAoIdmVyc2lvbnMYASADKAUiKQoWRGVzY3JpYmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJInMKF0Rlc2NyaWJlU3ViamVjdFJlc3BvbnNlEigKA293bhgBIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEi4KCWVmZmVjdGl2ZRgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzIocBChdDb25maWd1cmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEigKA3NldBgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEg0KBXVuc2V0GAMgAygJEg0KBWZvcmNlGAQgASgIEhMKC2JlZ2luX2VtcHR5GAUgASgIIoMBChhDb25maWd1cmVTdWJqZWN0UmVzcG9uc2USMwoGYmVmb3JlGAEgASgLMiMudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXNwb25zZRIyCgVhZnRlchgCIAEoCzIjLnRoYWx3ZWcudjEuRGVzY3JpYmVTdWJqZWN0UmVzcG9uc2UiTgoURGVjb2RlUmVjb3Jkc1JlcXVlc3QSIwoHcmVjb3JkcxgBIAMoCzISLnRoYWx3ZWcudjEuUmVjb3JkEhEKCWlzb190aW1lcxgCIAEoCCJWChVEZWNvZGVSZWNvcmRzUmVzcG9uc2USKgoHcmVjb3JkcxgBIAMoCzIZLnRoYWx3ZWcudjEuRGVjb2RlZFJlY29yZBIRCglpc29fdGltZXMYAiABKAgiXQoNRGVjb2RlZFJlY29yZBIkCgNrZXkYASABKAsyFy50aGFsd2VnLnYxLkRlY29kZWREYXRhEiYKBXZhbHVlGAIgASgLMhcudGhhbHdlZy52MS5EZWNvZGVkRGF0YSK4AQoLRGVjb2RlZERhdGESDAoEanNvbhgBIAEoCRIPCgdwcm9ibGVtGAIgASgJEhYKCXNjaGVtYV9pZBgDIAEoBUgAiAEBEigKBmZvcm1hdBgEIAEoDjIYLnRoYWx3ZWcudjEuU2NoZW1hRm9ybWF0EhQKDG5hbWVzX3NjaGVtYRgFIAEoCBITCgtzY2hlbWFfZ3VpZBgGIAEoCRIPCgdtZXNzYWdlGAcgASgJQgwKCl9zY2hlbWFfaWQiWAoKRGF0YU9yaWdpbhIWCglzY2hlbWFfaWQYASABKAVIAIgBARITCgtzY2hlbWFfZ3VpZBgCIAEoCRIPCgdtZXNzYWdlGAMgASgJQgwKCl9zY2hlbWFfaWQikAEKE0VuY29kZVZhbHVlc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESDwoHbWVzc2FnZRgDIAEoCRIMCgRqc29uGAQgAygMEicKB29yaWdpbnMYBSADKAsyFi50aGFsd2VnLnYxLkRhdGFPcmlnaW5CCgoIX3ZlcnNpb24iWQoURW5jb2RlVmFsdWVzUmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEgoKAmlkGAIgASgFEg8KB3ZlcnNpb24YAyABKAUSFAoMdXNlZF9vcmlnaW5zGAQgASgIIhkKF0Rlc2NyaWJlUmVnaXN0cnlSZXF1ZXN0Ip8BChhEZXNjcmliZVJlZ2lzdHJ5UmVzcG9uc2USDQoFYnl0ZXMYASABKAQSEQoJbWF4X2J5dGVzGAIgASgEEhIKCmhpZ2hlc3RfaWQYAyABKAUSKgoIc3ViamVjdHMYBCADKAsyGC50aGFsd2VnLnYxLlN1YmplY3RVc2FnZRIhChlzdWJqZWN0c193aXRob3V0X3ZlcnNpb25zGAUgAygJIkUKDFN1YmplY3RVc2FnZRIPCgdzdWJqZWN0GAEgASgJEg0KBWJ5dGVzGAIgASgEEhUKDXZlcnNpb25fY291bnQYAyABKA0imAEKFEltcG9ydFNjaGVtYXNSZXF1ZXN0EisKCHZlcnNpb25zGAEgAygLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEi4KCHNldHRpbmdzGAIgAygLMhwudGhhbHdlZy52MS5JbXBvcnRlZFNldHRpbmdzEhIKCmhpZ2hlc3RfaWQYAyABKAUSDwoHZHJ5X3J1bhgEIAEoCCJSChBJbXBvcnRlZFNldHRpbmdzEg8KB3N1YmplY3QYASABKAkSLQoIc2V0dGluZ3MYAiABKAsyGy50aGFsd2VnLnYxLlN1YmplY3RTZXR0aW5ncyKDAQoVSW1wb3J0U2NoZW1hc1Jlc3BvbnNlEioKCHZlcnNpb25zGAEgAygLMhgudGhhbHdlZy52MS5JbXBvcnRSZXN1bHQSKgoIc2V0dGluZ3MYAiADKAsyGC50aGFsd2VnLnYxLkltcG9ydFJlc3VsdBISCgpmcmVlX2J5dGVzGAMgASgEIm0KDEltcG9ydFJlc3VsdBIPCgdwcm9ibGVtGAEgASgJEhAKCHdhcm5pbmdzGAIgAygJEhEKCWlzX2NvcGllZBgDIAEoCBISCgppc19kZWxldGVkGAQgASgIEhMKC2FkZGVkX2J5dGVzGAUgASgEKnkKDFNjaGVtYUZvcm1hdBIdChlTQ0hFTUFfRk9STUFUX1VOU1BFQ0lGSUVEEAASFgoSU0NIRU1BX0ZPUk1BVF9BVlJPEAESGgoWU0NIRU1BX0ZPUk1BVF9QUk9UT0JVRhACEhYKElNDSEVNQV9GT1JNQVRfSlNPThADKoUCCg1Db21wYXRpYmlsaXR5Eh0KGUNPTVBBVElCSUxJVFlfVU5TUEVDSUZJRUQQABIWChJDT01QQVRJQklMSVRZX05PTkUQARIaChZDT01QQVRJQklMSVRZX0JBQ0tXQVJEEAISJQohQ09NUEFUSUJJTElUWV9CQUNLV0FSRF9UUkFOU0lUSVZFEAMSGQoVQ09NUEFUSUJJTElUWV9GT1JXQVJEEAQSJAogQ09NUEFUSUJJTElUWV9GT1JXQVJEX1RSQU5TSVRJVkUQBRIWChJDT01QQVRJQklMSVRZX0ZVTEwQBhIhCh1DT01QQVRJQklMSVRZX0ZVTExfVFJBTlNJVElWRRAHKp8BCgtTdWJqZWN0TW9kZRIcChhTVUJKRUNUX01PREVfVU5TUEVDSUZJRUQQABIaChZTVUJKRUNUX01PREVfUkVBRFdSSVRFEAESGQoVU1VCSkVDVF9NT0RFX1JFQURPTkxZEAISIgoeU1VCSkVDVF9NT0RFX1JFQURPTkxZX09WRVJSSURFEAMSFwoTU1VCSkVDVF9NT0RFX0lNUE9SVBAEMpcJCg1TY2hlbWFTZXJ2aWNlElcKDlJlZ2lzdGVyU2NoZW1hEiEudGhhbHdlZy52MS5SZWdpc3RlclNjaGVtYVJlcXVlc3QaIi50aGFsd2VnLnYxLlJlZ2lzdGVyU2NoZW1hUmVzcG9uc2USSwoKRmluZFNjaGVtYRIdLnRoYWx3ZWcudjEuRmluZFNjaGVtYVJlcXVlc3QaHi50aGFsd2VnLnYxLkZpbmRTY2hlbWFSZXNwb25zZRJOCgtDaGVja1NjaGVtYRIeLnRoYWx3ZWcudjEuQ2hlY2tTY2hlbWFSZXF1ZXN0Gh8udGhhbHdlZy52MS5DaGVja1NjaGVtYVJlc3BvbnNlEkgKCUdldFNjaGVtYRIcLnRoYWx3ZWcudjEuR2V0U2NoZW1hUmVxdWVzdBodLnRoYWx3ZWcudjEuR2V0U2NoZW1hUmVzcG9uc2USXQoQR2V0U2NoZW1hVmVyc2lvbhIjLnRoYWx3ZWcudjEuR2V0U2NoZW1hVmVyc2lvblJlcXVlc3QaJC50aGFsd2VnLnYxLkdldFNjaGVtYVZlcnNpb25SZXNwb25zZRJjChJMaXN0U2NoZW1hVmVyc2lvbnMSJS50aGFsd2VnLnYxLkxpc3RTY2hlbWFWZXJzaW9uc1JlcXVlc3QaJi50aGFsd2VnLnYxLkxpc3RTY2hlbWFWZXJzaW9uc1Jlc3BvbnNlEmkKFERlbGV0ZVNjaGVtYVZlcnNpb25zEicudGhhbHdlZy52MS5EZWxldGVTY2hlbWFWZXJzaW9uc1JlcXVlc3QaKC50aGFsd2VnLnYxLkRlbGV0ZVNjaGVtYVZlcnNpb25zUmVzcG9uc2USWgoPRGVzY3JpYmVTdWJqZWN0EiIudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXF1ZXN0GiMudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXNwb25zZRJdChBDb25maWd1cmVTdWJqZWN0EiMudGhhbHdlZy52MS5Db25maWd1cmVTdWJqZWN0UmVxdWVzdBokLnRoYWx3ZWcudjEuQ29uZmlndXJlU3ViamVjdFJlc3BvbnNlElQKDURlY29kZVJlY29yZHMSIC50aGFsd2VnLnYxLkRlY29kZVJlY29yZHNSZXF1ZXN0GiEudGhhbHdlZy52MS5EZWNvZGVSZWNvcmRzUmVzcG9uc2USUQoMRW5jb2RlVmFsdWVzEh8udGhhbHdlZy52MS5FbmNvZGVWYWx1ZXNSZXF1ZXN0GiAudGhhbHdlZy52MS5FbmNvZGVWYWx1ZXNSZXNwb25zZRJdChBEZXNjcmliZVJlZ2lzdHJ5EiMudGhhbHdlZy52MS5EZXNjcmliZVJlZ2lzdHJ5UmVxdWVzdBokLnRoYWx3ZWcudjEuRGVzY3JpYmVSZWdpc3RyeVJlc3BvbnNlElQKDUltcG9ydFNjaGVtYXMSIC50aGFsd2VnLnYxLkltcG9ydFNjaGVtYXNSZXF1ZXN0GiEudGhhbHdlZy52MS5JbXBvcnRTY2hlbWFzUmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common]);
 
 /**
  * A schema.
@@ -203,7 +203,7 @@ export type RegisterSchemaRequest = Message<"thalweg.v1.RegisterSchemaRequest"> 
   subject: string;
 
   /**
-   * The schema: at most 1 MiB.
+   * The schema: at most 1 MiB. If it has only metadata or rules, the rest comes from the latest version.
    *
    * @generated from field: thalweg.v1.Schema schema = 2;
    */
@@ -264,6 +264,13 @@ export type RegisterSchemaResponse = Message<"thalweg.v1.RegisterSchemaResponse"
    * @generated from field: bool is_new = 2;
    */
   isNew: boolean;
+
+  /**
+   * Likely mistakes in a new version, such as a changed decimal scale. At most 10.
+   *
+   * @generated from field: repeated string warnings = 3;
+   */
+  warnings: string[];
 };
 
 /**
@@ -419,6 +426,13 @@ export type CheckSchemaResponse = Message<"thalweg.v1.CheckSchemaResponse"> & {
    * @generated from field: repeated string problems = 1;
    */
   problems: string[];
+
+  /**
+   * The warnings that a registration would return.
+   *
+   * @generated from field: repeated string warnings = 2;
+   */
+  warnings: string[];
 };
 
 /**
@@ -870,6 +884,13 @@ export type DecodeRecordsRequest = Message<"thalweg.v1.DecodeRecordsRequest"> & 
    * @generated from field: repeated thalweg.v1.Record records = 1;
    */
   records: Record[];
+
+  /**
+   * Show dates, times and timestamps as ISO 8601 text.
+   *
+   * @generated from field: bool iso_times = 2;
+   */
+  isoTimes: boolean;
 };
 
 /**
@@ -891,6 +912,13 @@ export type DecodeRecordsResponse = Message<"thalweg.v1.DecodeRecordsResponse"> 
    * @generated from field: repeated thalweg.v1.DecodedRecord records = 1;
    */
   records: DecodedRecord[];
+
+  /**
+   * Whether times are ISO 8601 text. A broker before 0.11.0 ignores the request for that.
+   *
+   * @generated from field: bool iso_times = 2;
+   */
+  isoTimes: boolean;
 };
 
 /**
@@ -968,6 +996,20 @@ export type DecodedData = Message<"thalweg.v1.DecodedData"> & {
    * @generated from field: bool names_schema = 5;
    */
   namesSchema: boolean;
+
+  /**
+   * With `json`: the GUID of the schema. Unlike the id, it means the same in every registry.
+   *
+   * @generated from field: string schema_guid = 6;
+   */
+  schemaGuid: string;
+
+  /**
+   * With `json`, for Protobuf: the full name of the message.
+   *
+   * @generated from field: string message = 7;
+   */
+  message: string;
 };
 
 /**
@@ -976,6 +1018,41 @@ export type DecodedData = Message<"thalweg.v1.DecodedData"> & {
  */
 export const DecodedDataSchema: GenMessage<DecodedData> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_schema, 26);
+
+/**
+ * What a JSON text was decoded from. The fields are those of DecodedData.
+ *
+ * @generated from message thalweg.v1.DataOrigin
+ */
+export type DataOrigin = Message<"thalweg.v1.DataOrigin"> & {
+  /**
+   * The schema's id. It counts only if there is no GUID.
+   *
+   * @generated from field: optional int32 schema_id = 1;
+   */
+  schemaId?: number | undefined;
+
+  /**
+   * The schema's GUID. Without it and the id, the request's version is used.
+   *
+   * @generated from field: string schema_guid = 2;
+   */
+  schemaGuid: string;
+
+  /**
+   * For Protobuf: the full name of the message. It counts only if the request names none.
+   *
+   * @generated from field: string message = 3;
+   */
+  message: string;
+};
+
+/**
+ * Describes the message thalweg.v1.DataOrigin.
+ * Use `create(DataOriginSchema)` to create a new message.
+ */
+export const DataOriginSchema: GenMessage<DataOrigin> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 27);
 
 /**
  * JSON to encode.
@@ -1010,6 +1087,14 @@ export type EncodeValuesRequest = Message<"thalweg.v1.EncodeValuesRequest"> & {
    * @generated from field: repeated bytes json = 4;
    */
   json: Uint8Array[];
+
+  /**
+   * For a copy: one entry for each text, which then keeps its schema and its message. If the subject exists, it must
+   * have that schema.
+   *
+   * @generated from field: repeated thalweg.v1.DataOrigin origins = 5;
+   */
+  origins: DataOrigin[];
 };
 
 /**
@@ -1017,7 +1102,7 @@ export type EncodeValuesRequest = Message<"thalweg.v1.EncodeValuesRequest"> & {
  * Use `create(EncodeValuesRequestSchema)` to create a new message.
  */
 export const EncodeValuesRequestSchema: GenMessage<EncodeValuesRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 27);
+  messageDesc(file_thalweg_v1_schema, 28);
 
 /**
  * The first texts of the request, encoded. Ask again for the others, with `version`.
@@ -1033,18 +1118,25 @@ export type EncodeValuesResponse = Message<"thalweg.v1.EncodeValuesResponse"> & 
   values: Uint8Array[];
 
   /**
-   * The schema's id.
+   * The schema's id. 0: each text has the schema of its origin.
    *
    * @generated from field: int32 id = 2;
    */
   id: number;
 
   /**
-   * The number of the version that was used.
+   * The number of the version that was used, or 0 likewise.
    *
    * @generated from field: int32 version = 3;
    */
   version: number;
+
+  /**
+   * Whether `origins` was applied. A broker before 0.11.0 ignores it.
+   *
+   * @generated from field: bool used_origins = 4;
+   */
+  usedOrigins: boolean;
 };
 
 /**
@@ -1052,7 +1144,7 @@ export type EncodeValuesResponse = Message<"thalweg.v1.EncodeValuesResponse"> & 
  * Use `create(EncodeValuesResponseSchema)` to create a new message.
  */
 export const EncodeValuesResponseSchema: GenMessage<EncodeValuesResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 28);
+  messageDesc(file_thalweg_v1_schema, 29);
 
 /**
  * Has no options.
@@ -1067,7 +1159,7 @@ export type DescribeRegistryRequest = Message<"thalweg.v1.DescribeRegistryReques
  * Use `create(DescribeRegistryRequestSchema)` to create a new message.
  */
 export const DescribeRegistryRequestSchema: GenMessage<DescribeRegistryRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 29);
+  messageDesc(file_thalweg_v1_schema, 30);
 
 /**
  * The use of the limits that all subjects share.
@@ -1102,6 +1194,13 @@ export type DescribeRegistryResponse = Message<"thalweg.v1.DescribeRegistryRespo
    * @generated from field: repeated thalweg.v1.SubjectUsage subjects = 4;
    */
   subjects: SubjectUsage[];
+
+  /**
+   * The first 5,000 subjects that have settings but no versions, of those whose settings the caller may see.
+   *
+   * @generated from field: repeated string subjects_without_versions = 5;
+   */
+  subjectsWithoutVersions: string[];
 };
 
 /**
@@ -1109,7 +1208,7 @@ export type DescribeRegistryResponse = Message<"thalweg.v1.DescribeRegistryRespo
  * Use `create(DescribeRegistryResponseSchema)` to create a new message.
  */
 export const DescribeRegistryResponseSchema: GenMessage<DescribeRegistryResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 30);
+  messageDesc(file_thalweg_v1_schema, 31);
 
 /**
  * The room that one subject takes in the registry.
@@ -1144,7 +1243,161 @@ export type SubjectUsage = Message<"thalweg.v1.SubjectUsage"> & {
  * Use `create(SubjectUsageSchema)` to create a new message.
  */
 export const SubjectUsageSchema: GenMessage<SubjectUsage> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 31);
+  messageDesc(file_thalweg_v1_schema, 32);
+
+/**
+ * A part of another registry.
+ *
+ * @generated from message thalweg.v1.ImportSchemasRequest
+ */
+export type ImportSchemasRequest = Message<"thalweg.v1.ImportSchemasRequest"> & {
+  /**
+   * At most 1,000 versions, each after those that it references. A missing GUID is computed.
+   *
+   * @generated from field: repeated thalweg.v1.SchemaVersion versions = 1;
+   */
+  versions: SchemaVersion[];
+
+  /**
+   * The settings of at most 1,000 subjects.
+   *
+   * @generated from field: repeated thalweg.v1.ImportedSettings settings = 2;
+   */
+  settings: ImportedSettings[];
+
+  /**
+   * The highest id of the other registry. Before anything is copied, all ids up to it are reserved for imports.
+   *
+   * @generated from field: int32 highest_id = 3;
+   */
+  highestId: number;
+
+  /**
+   * Only check, and change nothing.
+   *
+   * @generated from field: bool dry_run = 4;
+   */
+  dryRun: boolean;
+};
+
+/**
+ * Describes the message thalweg.v1.ImportSchemasRequest.
+ * Use `create(ImportSchemasRequestSchema)` to create a new message.
+ */
+export const ImportSchemasRequestSchema: GenMessage<ImportSchemasRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 33);
+
+/**
+ * The settings of a subject in another registry.
+ *
+ * @generated from message thalweg.v1.ImportedSettings
+ */
+export type ImportedSettings = Message<"thalweg.v1.ImportedSettings"> & {
+  /**
+   * The subject. Empty: the registry.
+   *
+   * @generated from field: string subject = 1;
+   */
+  subject: string;
+
+  /**
+   * The new values. Settings without a value stay. The mode must not be set.
+   *
+   * @generated from field: thalweg.v1.SubjectSettings settings = 2;
+   */
+  settings?: SubjectSettings | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.ImportedSettings.
+ * Use `create(ImportedSettingsSchema)` to create a new message.
+ */
+export const ImportedSettingsSchema: GenMessage<ImportedSettings> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 34);
+
+/**
+ * The result of an import. After a dry run or a problem, it describes what the import would do.
+ *
+ * @generated from message thalweg.v1.ImportSchemasResponse
+ */
+export type ImportSchemasResponse = Message<"thalweg.v1.ImportSchemasResponse"> & {
+  /**
+   * One result for each version of the request.
+   *
+   * @generated from field: repeated thalweg.v1.ImportResult versions = 1;
+   */
+  versions: ImportResult[];
+
+  /**
+   * One result for each subject's settings in the request.
+   *
+   * @generated from field: repeated thalweg.v1.ImportResult settings = 2;
+   */
+  settings: ImportResult[];
+
+  /**
+   * The room in the registry before this call, in bytes.
+   *
+   * @generated from field: uint64 free_bytes = 3;
+   */
+  freeBytes: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.ImportSchemasResponse.
+ * Use `create(ImportSchemasResponseSchema)` to create a new message.
+ */
+export const ImportSchemasResponseSchema: GenMessage<ImportSchemasResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 35);
+
+/**
+ * The result for one version, or for the settings of one subject.
+ *
+ * @generated from message thalweg.v1.ImportResult
+ */
+export type ImportResult = Message<"thalweg.v1.ImportResult"> & {
+  /**
+   * Why the entry cannot be imported. Empty if it can.
+   *
+   * @generated from field: string problem = 1;
+   */
+  problem: string;
+
+  /**
+   * What does not work with the entry, although the import goes on.
+   *
+   * @generated from field: repeated string warnings = 2;
+   */
+  warnings: string[];
+
+  /**
+   * Whether the import adds the version, undoes its soft deletion, or changes the settings.
+   *
+   * @generated from field: bool is_copied = 3;
+   */
+  isCopied: boolean;
+
+  /**
+   * Whether the import marks the version as soft-deleted.
+   *
+   * @generated from field: bool is_deleted = 4;
+   */
+  isDeleted: boolean;
+
+  /**
+   * The room that the entry takes, in bytes. 0 if the registry has it already.
+   *
+   * @generated from field: uint64 added_bytes = 5;
+   */
+  addedBytes: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.ImportResult.
+ * Use `create(ImportResultSchema)` to create a new message.
+ */
+export const ImportResultSchema: GenMessage<ImportResult> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 36);
 
 /**
  * The language of a schema.
@@ -1444,6 +1697,19 @@ export const SchemaService: GenService<{
     methodKind: "unary";
     input: typeof DescribeRegistryRequestSchema;
     output: typeof DescribeRegistryResponseSchema;
+  },
+  /**
+   * Copies versions and settings from another registry. Versions keep their numbers, ids, GUIDs and texts, even if a
+   * registration would refuse them. If any entry has a problem, nothing changes. The call can be repeated, and does
+   * not need the mode IMPORT.
+   * Errors: MESSAGE_TOO_LARGE (the call would add more than 2 MiB).
+   *
+   * @generated from rpc thalweg.v1.SchemaService.ImportSchemas
+   */
+  importSchemas: {
+    methodKind: "unary";
+    input: typeof ImportSchemasRequestSchema;
+    output: typeof ImportSchemasResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_thalweg_v1_schema, 0);
