@@ -9,7 +9,7 @@ import { pause } from "./load.js";
 /** About this many records are asked for first, over all partitions. Each further call takes more. */
 const FIRST_RECORDS = 100;
 const MOST_RECORDS = 10_000;
-const UNDECODED = "Records that do not decode are left out, but might match.";
+const UNDECODED = "Some records are left out, but might match.";
 /** A reader of new records gets at most this many of a partition at once, and skips the older ones. */
 const MAX_LIVE_RECORDS = 200;
 /** The wait before a call is repeated, in milliseconds. */
@@ -38,6 +38,8 @@ export interface Source {
   filter: string;
   /** Whether records of open and aborted transactions are left out. */
   committedOnly: boolean;
+  /** Whether decoded dates and times are ISO 8601 text. */
+  isoTimes?: boolean;
 }
 
 /** Whether searches ask for JSON. A search that cannot reach the registry turns it off, and adds a note. */
@@ -84,7 +86,7 @@ async function search(
   for (;;) {
     const decode = decoding.isOn;
     try {
-      const { results } = await consumer.search({ ...request, decode }, { signal });
+      const { results } = await consumer.search({ ...request, decode, isoTimes: source.isoTimes }, { signal });
       if (!decode || !results.some(({ error }) => error?.code === ErrorCode.COORDINATOR_NOT_AVAILABLE)) return results;
     } catch (error) {
       if (toFailure(error).kind === "throttled" && !signal.aborted) {
@@ -111,7 +113,7 @@ export function isCommitted({ outcome }: Row): boolean {
 
 /** The first record of a range, decoded. `undefined` if it has none. `notes` gets the reason if nothing is decoded. */
 export async function readFirst(
-  source: Pick<Source, "topic" | "committedOnly">,
+  source: Pick<Source, "topic" | "committedOnly" | "isoTimes">,
   range: Range,
   signal: AbortSignal,
   notes: Set<string> = new Set(),

@@ -168,6 +168,37 @@ test("records are written from JSON, shown and searched as JSON, and keep their 
   });
 });
 
+test("a record that is sent again as JSON keeps its version and message, and times can be ISO text", async () => {
+  open.run("topic create visits --partitions 1");
+  const file = 'syntax = "proto3"; message Came { string id = 1; } message Left { string id = 1; }';
+  await register("visits-value", file, { schemaType: "PROTOBUF" });
+  await register("visits-key", '{"type":"int","logicalType":"date"}');
+  open.run("produce visits --message Left --encode-key --key 1", '{"id":"a"}');
+  await register("visits-value", `${file} message Stayed {}`, { schemaType: "PROTOBUF" });
+  await visit(open, "topics/visits", async (page) => {
+    const dialog = page.getByRole("dialog");
+    await page.getByText("Filters and formats").click();
+    await page.getByLabel("ISO times").click();
+    await sees(page.locator("td.key"), "1970-01-02");
+    await link(page, '{"id":"a"}').click();
+    await sees(page, "Decoded as Left.");
+    await button(page, "Send again").click();
+    await dialog.getByLabel("Encode the key").selectOption("usual");
+    await dialog.getByLabel("Encode the value").selectOption("usual");
+    await button(dialog, "Write").click();
+    await sees(page, "at offset 1");
+    const [original, copy] = stored("visits").trim().split("\n").map(JSON.parse);
+    assert.deepEqual([copy.key, copy.value], [original.key, original.value]);
+
+    await page.goto(`${open.url}/#/schemas`);
+    await button(page, "Register schema").click();
+    await dialog.getByLabel("Subject").fill("anything");
+    await dialog.locator("[name=format]").selectOption("JSON Schema");
+    await dialog.locator("[name=text]").fill('{"id": 7}');
+    await sees(dialog, "Warning:");
+  });
+});
+
 test("the buttons of a subject name the rights that they need", () =>
   visit(secured, "schemas/bills-value", async (page) => {
     secured.run("schema register bills-value - --format avro", avro(ID));

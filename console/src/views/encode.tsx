@@ -1,5 +1,6 @@
 /** Encodes the JSON of a key or value with the schema of a subject. */
 import type { JSX } from "preact";
+import type { DecodedData } from "../../gen/schema_pb.js";
 import { schemas, toFailure } from "../api.js";
 import type { Part } from "../schema.js";
 import { Field, type Values } from "../ui/form.js";
@@ -11,12 +12,14 @@ interface EncodingProps {
   part: Part;
   /** The name of the topic's subject for this part, if it exists. */
   usual?: string;
+  /** The decoded data of the record that is sent again. */
+  origin?: DecodedData;
   encoding: Encoding;
   onChange: (encoding: Encoding) => void;
 }
 
 /** The fields that choose the schema of a key or value. */
-export function EncodingFields({ part, usual, encoding, onChange }: EncodingProps): JSX.Element {
+export function EncodingFields({ part, usual, origin, encoding, onChange }: EncodingProps): JSX.Element {
   return (
     <fieldset class="encoding" aria-label={`Schema of the ${part}`}>
       <Field label={`Encode the ${part}`}>
@@ -35,10 +38,21 @@ export function EncodingFields({ part, usual, encoding, onChange }: EncodingProp
       {encoding !== "none" && (
         <>
           <Field label="Version">
-            <input name={`${part}-version`} type="number" min={1} max={2 ** 31 - 1} placeholder="Latest" />
+            <input
+              name={`${part}-version`}
+              type="number"
+              min={1}
+              max={2 ** 31 - 1}
+              placeholder={origin ? "As before" : "Latest"}
+            />
           </Field>
           <Field label="Protobuf message">
-            <input name={`${part}-message`} placeholder="The first" autocomplete="off" autocapitalize="none" />
+            <input
+              name={`${part}-message`}
+              placeholder={origin?.message || "Automatic"}
+              autocomplete="off"
+              autocapitalize="none"
+            />
           </Field>
         </>
       )}
@@ -46,20 +60,24 @@ export function EncodingFields({ part, usual, encoding, onChange }: EncodingProp
   );
 }
 
-/** The bytes to write for a part. Null stays null. */
+/** The bytes to write for a part. Null stays null. A copy keeps its schema and message, unless the user names others. */
 export async function encode(
   part: Part,
   data: Uint8Array | undefined,
   values: Values,
+  origin?: DecodedData,
 ): Promise<Uint8Array | undefined> {
   const [subject, version, message] = ["subject", "version", "message"].map((name) =>
     values[`${part}-${name}`]?.trim(),
   );
   if (!data) return data;
-  const request = { subject, version: version ? Number(version) : undefined, message, json: [data] };
+  const schema = version ? {} : { schemaId: origin?.schemaId, schemaGuid: origin?.schemaGuid };
+  const origins = origin ? [{ ...schema, message: origin.message }] : [];
+  const request = { subject, version: version ? Number(version) : undefined, message, json: [data], origins };
   const answer = await schemas.encodeValues(request).catch((error: unknown) => {
     // The request has one text, so its index says nothing.
     throw new Error(`The ${part} cannot be encoded: ${toFailure(error).message.replace(/^record at index 0: /, "")}`);
   });
+  if (origin && !answer.usedOrigins) throw new Error(`The broker is too old to keep the schema of the ${part}.`);
   return answer.values[0];
 }

@@ -112,6 +112,14 @@ function Options({ params }: { params: Params }): JSX.Element {
       <div class="toolbar bare">
         {choice("Keys as", "keys")}
         {choice("Values as", "values")}
+        <label class="tick" title="Shows and filters the dates and times of a schema as ISO 8601 text">
+          <input
+            type="checkbox"
+            checked={!!params.iso}
+            onChange={(event) => setParams({ iso: event.currentTarget.checked ? "1" : "" })}
+          />
+          ISO times
+        </label>
       </div>
     </details>
   );
@@ -228,7 +236,7 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
   const [refreshes, setRefreshes] = useState(0);
   const start = startOf(params);
   const partitions = partition ? [Number(partition)] : topic.partitions.map((one) => one.partition);
-  const source = { topic: topic.name, partitions, filter: q, committedOnly: !!committed };
+  const source = { topic: topic.name, partitions, filter: q, committedOnly: !!committed, isoTimes: !!params.iso };
   const key = JSON.stringify([source, topic.topicId, params.from, params.at, refreshes]);
   const isNewest = start.from === "newest";
   // The list stands still while a record is open.
@@ -279,6 +287,7 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
           key={record}
           topic={topic}
           place={record}
+          isoTimes={source.isoTimes}
           listed={browser.rows.find((row) => placeOf(row) === record)}
         />
       )}

@@ -72,10 +72,10 @@ interface BytesProps {
 /** The schema of a key or value, or why it does not decode. Text without a schema needs no reason. */
 function SchemaNote({ title, data, decoded, file }: BytesProps): JSX.Element | null {
   if (!decoded || (!decoded.json && decoded.schemaId === undefined && !isBinary(data, FIRST_BYTES))) return null;
-  const { json, problem, schemaId, format } = decoded;
+  const { json, problem, schemaId, format, message } = decoded;
   return (
     <small class="sentence">
-      {json ? "Decoded." : <Name text={`Not decoded: ${problem}.`} />}{" "}
+      <Name text={json ? `Decoded${message && ` as ${message}`}.` : `Not decoded: ${problem}.`} />{" "}
       {schemaId !== undefined && format > 0 && (
         <a href={schemaHref(schemaId)}>
           Schema {schemaId} ({formatName(format)})
@@ -217,13 +217,20 @@ function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
   );
 }
 
+interface PanelProps {
+  topic: Topic;
+  place: string;
+  listed?: Row;
+  isoTimes?: boolean;
+}
+
 /** The panel beside the list. `place` is `PARTITION:OFFSET`. It reads the record itself unless the list has it. */
-export function RecordPanel({ topic, place, listed }: { topic: Topic; place: string; listed?: Row }): JSX.Element {
+export function RecordPanel({ topic, place, listed, isoTimes }: PanelProps): JSX.Element {
   const [, partition = "0", offset = "-1"] = /^(\d{1,9}):(\d{1,18})$/.exec(place) ?? [];
   const range = { partition: Number(partition), firstOffset: BigInt(offset), endOffset: BigInt(offset) + 1n };
   const read = useLoad<{ row?: Row; notes: Set<string> }>(place, async ({ signal }, last) => {
     if (last && last.row?.outcome !== RecordOutcome.PENDING) return last;
-    const [source, notes] = [{ topic: topic.name, committedOnly: false }, new Set<string>()];
+    const [source, notes] = [{ topic: topic.name, committedOnly: false, isoTimes }, new Set<string>()];
     return { row: (!last && listed) || (await readFirst(source, range, signal, notes)), notes };
   });
   const panel = useRef<HTMLElement>(null);

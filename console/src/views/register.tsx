@@ -42,6 +42,9 @@ function Verdict({ values }: { values?: Values }): JSX.Element {
           </ul>
         </>
       )}
+      {value?.warnings.map((warning) => (
+        <Banner key={warning} tone="warning" state={`Warning: ${warning}.`} next="" />
+      ))}
       {!value && !failure && <small>The registry checks the schema while you type.</small>}
     </div>
   );
@@ -66,11 +69,12 @@ export function RegisterDialog({ subject, base, onDone, close }: RegisterProps):
   const named = (fields: Values): Values => ({ ...fields, subject: subject ?? fields.subject?.trim() });
   const register = async (final: Values): Promise<string> => {
     const request = requestOf(named(final));
-    const { version, isNew } = await schemas.registerSchema(request);
+    const { version, isNew, warnings } = await schemas.registerSchema(request);
     onDone?.();
     location.assign(subjectHref(request.subject, version?.version));
     const what = `version ${version?.version} of ${request.subject}`;
-    return isNew ? `Registered ${what}.` : `The schema is already ${what}.`;
+    const outcome = isNew ? `Registered ${what}.` : `The schema is already ${what}.`;
+    return [outcome, ...warnings.map((warning) => `Warning: ${warning}.`)].join(" ");
   };
   return (
     <Dialog

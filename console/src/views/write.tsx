@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic } from "../../gen/admin_pb.js";
+import type { DecodedData } from "../../gen/schema_pb.js";
 import { producer } from "../api.js";
 import { writeOptions } from "../delay.js";
 import { type HeaderDraft, recordDraft, recordOf, typed } from "../draft.js";
@@ -82,8 +83,12 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
   // A record that is sent again keeps its bytes, unless the user chooses a schema.
   const encodingOf = (part: Part): Encoding =>
     chosen[part] ?? (!original && typedParts.includes(part) ? "usual" : "none");
+  const originOf = (part: Part): DecodedData | undefined => {
+    const decoded = original?.decoded?.[part];
+    return decoded?.json ? decoded : undefined;
+  };
   const choose = (part: Part, encoding: Encoding): void => {
-    const json = original?.decoded?.[part]?.json;
+    const json = originOf(part)?.json;
     const isJsonWanted = encoding !== "none";
     if (json && isJsonWanted && draft[part] === first[part]) setDraft({ ...draft, [part]: typed(json) });
     if (json && !isJsonWanted) setDraft({ ...draft, [part]: first[part] });
@@ -92,7 +97,7 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
   const send = async (values: Values): Promise<string> => {
     const [options, record] = [writeOptions(values, topic.partitions.length), recordOf(draft)];
     for (const part of PARTS.filter((one) => encodingOf(one) !== "none")) {
-      record[part] = await encode(part, record[part], values);
+      record[part] = await encode(part, record[part], values, originOf(part));
       // Confluent's serializers can name the schema in this header. It would contradict the new bytes.
       record.headers = record.headers.filter(({ key }) => key !== `__${part}_schema_id`);
     }
@@ -137,6 +142,7 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
             key={part}
             part={part}
             usual={typedParts.includes(part) ? `${topic.name}-${part}` : undefined}
+            origin={originOf(part)}
             encoding={encodingOf(part)}
             onChange={(encoding) => choose(part, encoding)}
           />
