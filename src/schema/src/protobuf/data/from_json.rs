@@ -212,7 +212,12 @@ fn by_place<'j>(message: &Message, object: &Members<'j>) -> Result<BTreeMap<usiz
     for (name, json) in object {
         let place = match message.places.get(name) {
             Some(Some(place)) => *place,
-            Some(None) => return Err(Fault::new("several fields have this JSON name").in_field(name)),
+            Some(None) => {
+                return Err(Fault::new(
+                    "several fields have this name in JSON; use the other name of the field",
+                )
+                .in_field(name));
+            }
             None => return Err(Fault::new("the schema has no such field").in_field(name)),
         };
         if given.insert(place, *json).is_some() {

@@ -35,16 +35,16 @@ pub(super) fn bits(field: &Field, mut bytes: &[u8]) -> Result<u64, Fault> {
     }
 }
 
-/// The value of an integer, a boolean or an enum. Like all parsers, it ignores the bits that the type does not have.
+/// The value of an integer, a boolean or an enum. A 32-bit field can have a 64-bit number, because these types are
+/// compatible. Other parsers cut it. Here it stays whole, so a copy is refused and does not change it.
 pub(super) fn integer(field: &Field, bytes: &[u8]) -> Result<i128, Fault> {
     let bits = bits(field, bytes)?;
-    let from_zigzag = |bits: u64| i128::from(bits >> 1) ^ -i128::from(bits & 1);
+    let has_32_bits = u32::try_from(bits).is_ok() || i32::try_from(bits.cast_signed()).is_ok();
     Ok(match field.kind {
-        Kind::Int32 | Kind::Sfixed32 | Kind::Enum(_) => (bits as i32).into(),
-        Kind::Int64 | Kind::Sfixed64 => bits.cast_signed().into(),
-        Kind::Uint32 => (bits as u32).into(),
-        Kind::Sint32 => from_zigzag((bits as u32).into()),
-        Kind::Sint64 => from_zigzag(bits),
+        Kind::Int32 | Kind::Sfixed32 | Kind::Enum(_) if has_32_bits => (bits as i32).into(),
+        Kind::Uint32 if has_32_bits => (bits as u32).into(),
+        Kind::Int32 | Kind::Int64 | Kind::Sfixed64 | Kind::Enum(_) => bits.cast_signed().into(),
+        Kind::Sint32 | Kind::Sint64 => i128::from(bits >> 1) ^ -i128::from(bits & 1),
         Kind::Bool => (bits != 0).into(),
         _ => bits.into(),
     })
@@ -62,7 +62,13 @@ pub(super) fn integer_bytes(field: &Field, number: i128) -> Option<Vec<u8>> {
         WireType::ThirtyTwoBit => bytes.extend((bits as u32).to_le_bytes()),
         _ => bytes.extend(bits.to_le_bytes()),
     }
-    (integer(field, &bytes).ok()? == number).then_some(bytes)
+    let fits = match field.kind {
+        Kind::Uint32 | Kind::Fixed32 => u32::try_from(number).is_ok(),
+        Kind::Uint64 | Kind::Fixed64 => u64::try_from(number).is_ok(),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => i64::try_from(number).is_ok(),
+        _ => i32::try_from(number).is_ok(),
+    };
+    fits.then_some(bytes)
 }
 
 /// Appends a value as JSON.
@@ -74,8 +80,8 @@ pub(super) fn print(field: &Field, bytes: &[u8], out: &mut Vec<u8>) -> Result<()
         Kind::Float => write_float(f32::from_bits(bits(field, bytes)? as u32), out),
         Kind::Double => write_float(f64::from_bits(bits(field, bytes)?), out),
         Kind::Enum(of) => {
-            let number = bits(field, bytes)? as i32;
-            match of.get_value(number) {
+            let number = integer(field, bytes)?;
+            match i32::try_from(number).ok().and_then(|number| of.get_value(number)) {
                 Some(_) if number == 0 && is_null(&field.kind) => write((), out),
                 Some(value) => write(declared(value.name()), out),
                 None => write(number, out),

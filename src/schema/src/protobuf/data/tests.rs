@@ -149,9 +149,22 @@ fn input_that_would_change_or_is_ambiguous_is_refused_with_its_field() {
 }
 
 #[test]
+fn a_number_that_is_wider_than_its_field_is_not_cut() {
+    let case = Case::of("int32 a = 1;");
+    let json = case.decode(b"\x08\x80\x80\x80\x80\x10", Times::Plain).unwrap();
+    assert_eq!(json, "{'a':4294967296}");
+    assert_names(case.encode(&json), "field a: expected int32");
+    // Some writers give a negative number only 32 bits.
+    assert_eq!(case.decode(b"\x08\xff\xff\xff\xff\x0f", Times::Plain).unwrap(), "{'a':-1}");
+}
+
+#[test]
 fn similar_names_stay_apart() {
-    let case = Case::of("int32 a = 1 [json_name = 'b']; int32 b = 2 [json_name = 'a']; int32 _a = 3;");
-    case.assert_pair(b"\x08\x01\x10\x02\x18\x03", "{'a':1,'b':2,'_a':3}");
+    let case = Case::of("int32 a = 1; int32 A = 2; int32 _a = 3;");
+    case.assert_pair(b"\x08\x01\x10\x02\x18\x03", "{'a':1,'A':2,'_a':3}");
+    let renamed = Case::of("int32 a = 1 [json_name = 'old']; int32 new = 2 [json_name = 'a'];");
+    assert_names(renamed.encode("{'a': 1}"), "field a: several fields");
+    assert_eq!(renamed.encode("{'old': 1, 'new': 2}").unwrap(), b"\x08\x01\x10\x02");
     let enums = Case::of("enum E { NONE = 0; X = 1; } enum F { X = 0; NONE = 1; } E e = 1; F f = 2;");
     enums.assert_pair(b"\x10\x01", "{'e':'NONE','f':'NONE'}");
 }

@@ -124,15 +124,21 @@ impl Message {
     }
 }
 
-/// A field's own name wins over the JSON name of another field, because decoding prints the own names.
+/// A name that several fields can have in JSON is ambiguous, unless one of them has no other name.
 fn places_by_name(fields: &[Field]) -> HashMap<String, Option<usize>> {
     let mut places = HashMap::new();
+    let mut only_names = Vec::new();
     for (place, field) in fields.iter().enumerate() {
-        if let Some(name) = &field.json_name {
-            places.entry(name.clone()).and_modify(|shared| *shared = None).or_insert(Some(place));
+        match &field.json_name {
+            Some(json_name) if *json_name != field.name => {
+                for name in [&field.name, json_name] {
+                    places.entry(name.clone()).and_modify(|shared| *shared = None).or_insert(Some(place));
+                }
+            }
+            _ => only_names.push((field.name.clone(), Some(place))),
         }
     }
-    places.extend(fields.iter().enumerate().map(|(place, field)| (field.name.clone(), Some(place))));
+    places.extend(only_names);
     places
 }
 
