@@ -1,10 +1,14 @@
 //! The schema registry. `scripts/schema-suites` runs the tests and clients of other projects against it.
 
 mod commands;
+mod copies;
 mod faults;
 mod files;
+mod import;
+mod json_files;
 mod records;
 mod rest;
+mod times;
 
 use crate::harness::{Cli, Output};
 use crate::queues::json_of;

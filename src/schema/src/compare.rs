@@ -6,7 +6,7 @@ use std::fmt;
 use std::hash::Hash;
 use thalweg_proto::ApiError;
 
-/// The most problems that are reported.
+/// The most problems that are reported, and the most warnings.
 pub(crate) const MAX_PROBLEMS: usize = 10;
 /// The most steps for one request.
 const MAX_STEPS: usize = 20_000_000;
@@ -15,20 +15,42 @@ const MAX_DEPTH: usize = 200;
 /// The steps that one pair of types counts for. Its result stays in memory.
 const STEPS_OF_PAIR: usize = 50;
 
-/// The work that a request may still do.
+/// The work that a request may still do, and the warnings that its comparisons have found.
 #[derive(Debug)]
-pub(crate) struct Budget(usize);
+pub(crate) struct Budget {
+    steps: usize,
+    warnings: Vec<String>,
+}
 
 impl Default for Budget {
     fn default() -> Budget {
-        Budget(MAX_STEPS)
+        Budget { steps: MAX_STEPS, warnings: Vec::new() }
     }
 }
 
 impl Budget {
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), ApiError> {
-        self.0 = self.0.checked_sub(steps).ok_or_else(too_complex)?;
-        Ok(())
+        self.steps = self.steps.saturating_sub(steps);
+        if self.is_spent() { Err(too_complex()) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.steps == 0
+    }
+
+    /// Notes a difference that is compatible, but changes the meaning of values.
+    pub(crate) fn warn(&mut self, warning: fmt::Arguments<'_>) {
+        if self.warnings.len() < MAX_PROBLEMS {
+            let warning = shortened(&warning.to_string(), 400);
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
+    }
+
+    /// Returns the warnings since the last call.
+    pub(crate) fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.warnings)
     }
 }
 

@@ -17,12 +17,15 @@ mod registry;
 #[cfg(test)]
 mod tests;
 
-pub use data::{Codecs, Encoder, MAX_JSON_BYTES, Missed, Part, RecordReader, Refusal, STACK_BYTES};
-pub use imports::{defined_types, imports};
+pub use data::{
+    Codecs, Encoder, Formats, MAX_JSON_BYTES, Missed, Part, RecordReader, Refusal, Rule, STACK_BYTES, Times,
+    subjects_of_topic,
+};
+pub use imports::{declared_id, defined_types, imports, path_of_address};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{
-    AllRights, Change, Draft, Registry, RestoreWarnings, Rights, adds_schema, check_size, check_subject,
-    is_history,
+    AllRights, Change, Draft, MAX_VERSIONS, Registry, RestoreWarnings, Rights, Totals, check_size,
+    check_subject, is_history, takes_ids,
 };
 
 use thalweg_core::ErrorCode;

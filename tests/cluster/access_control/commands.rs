@@ -54,9 +54,8 @@ fn a_team_imports_only_into_its_own_writable_subjects() {
     assert!(imported.stderr.contains("settings of the whole registry"), "{}", imported.stderr);
     assert_eq!(admin("schema show shop-b")["id"], 101);
     assert_eq!(settings(), before);
-    // Both versions conflict. The one with the highest id is tried first.
-    import(&["shop-b", "shop-a"]).refused(&["shop-a", "has the id 100"]);
-    assert_eq!(settings(), before, "a failed import puts the modes back too");
+    import(&["shop-b", "shop-a"]).refused(&["shop-a", "has the id 100", "shop-b", "has the id 101"]);
+    assert_eq!(settings(), before, "a failed import changes no modes either");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Checks the schema registry.
 //!
 //! - An id never names two schemas, also after the first one was removed.
+//! - A new schema never gets an id that an import has reserved.
 //! - A registered schema is found by its id, unless its removal was sent.
 //! - A topic with validation takes the records that fit a registered schema, and no others.
 
@@ -17,6 +18,12 @@ pub struct Schemas {
     pub deleted: BTreeSet<Value>,
     /// Schemas that were registered before, and not found. No deletion had been sent when the answer came.
     pub missed: Vec<(i32, Value)>,
+    /// The highest id that an import has tried to reserve.
+    pub highest_requested: i32,
+    /// The highest id whose reservation was answered.
+    pub highest_reserved: i32,
+    /// For each registration: its id, and `highest_reserved` when it was sent.
+    pub new_ids: Vec<(i32, i32)>,
     /// For writes to the topic with validation: whether the record was valid, and whether it was accepted.
     pub validated: Vec<(Value, bool, bool)>,
 }
@@ -30,6 +37,12 @@ impl Schemas {
             if let Some(other) = first.insert(id, schema) {
                 report(Kind::IdGivenTwice, format!("id {id} names the schemas {} and {}", other.0, schema.0));
             }
+        }
+        for (id, reserved) in self.new_ids.iter().filter(|(id, reserved)| id <= reserved) {
+            report(
+                Kind::IdGivenTwice,
+                format!("a new schema has id {id}, but the ids up to {reserved} were reserved"),
+            );
         }
         for (id, schema) in &self.missed {
             report(Kind::LostWrite, format!("schema {} with id {id} is not found", schema.0));
@@ -62,6 +75,7 @@ mod tests {
             [Kind::IdGivenTwice]
         );
         assert_eq!(kinds(Schemas { missed: vec![(1, one)], ..none() }), [Kind::LostWrite]);
+        assert_eq!(kinds(Schemas { new_ids: vec![(5, 5), (6, 5)], ..none() }), [Kind::IdGivenTwice]);
         let validated = vec![(one, true, false), (one, false, true)];
         assert_eq!(kinds(Schemas { validated, ..none() }), [Kind::WrongValidation; 2]);
     }

@@ -1,4 +1,4 @@
-//! Registers, reads and deletes schemas, and writes records that a topic validates.
+//! Registers, imports, reads and deletes schemas, and writes records that a topic validates.
 
 use super::api::{Api, call};
 use crate::checker::Value;
@@ -14,6 +14,8 @@ pub const TYPED: &str = "typed";
 /// Its subject comes first.
 const SUBJECTS: [&str; 3] = ["typed-value", "one", "other"];
 const PAUSE: Duration = Duration::from_millis(500);
+/// How many ids an import reserves above the highest known one.
+const RESERVED_IDS: i32 = 1_000;
 
 /// Creates the registry and the topic. Retries until both exist.
 pub async fn create(run_state: &RunState, bootstrap: &[String]) {
@@ -67,6 +69,9 @@ pub async fn work(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize)
                 }
             }
         }
+        if dice.chance(15) {
+            let _ = import(&run_state, &api).await;
+        }
         let earlier = *dice.pick(&run_state.schemas.borrow().named);
         let _ = read(&run_state, &api, earlier).await;
     }
@@ -87,19 +92,49 @@ pub async fn drain(run_state: &RunState, bootstrap: &[String]) {
     }
 }
 
-/// Registers a schema that was never sent before. All are compatible.
+/// A schema that was never sent before, and its value. All are compatible.
+fn new_schema(run_state: &RunState) -> (v1::Schema, Value) {
+    let value = run_state.value();
+    (v1::Schema { text: format!(r#"{{"type":"string","value":{}}}"#, value.0), ..Default::default() }, value)
+}
+
+/// Reserves ids, and then imports a new schema with one of them through another broker.
+async fn import(run_state: &RunState, api: &Api) -> Result<(), ApiError> {
+    let highest_id = {
+        let mut history = run_state.schemas.borrow_mut();
+        let known = history.named.iter().map(|(id, _)| *id).fold(history.highest_requested, i32::max);
+        history.highest_requested = known + RESERVED_IDS;
+        history.highest_requested
+    };
+    call!(api, schemas.import_schemas(v1::ImportSchemasRequest { highest_id, ..Default::default() }))?;
+    let highest_reserved = highest_id.max(run_state.schemas.borrow().highest_reserved);
+    run_state.schemas.borrow_mut().highest_reserved = highest_reserved;
+    api.turn();
+
+    let (schema, value) = new_schema(run_state);
+    let id = highest_id - RESERVED_IDS / 2;
+    let subject = format!("imported-{id}");
+    let version = v1::SchemaVersion { subject, version: 1, id, schema: Some(schema), ..Default::default() };
+    let request = v1::ImportSchemasRequest { versions: vec![version], ..Default::default() };
+    if call!(api, schemas.import_schemas(request))?.versions[0].problem.is_empty() {
+        run_state.schemas.borrow_mut().named.push((id, value));
+    }
+    Ok(())
+}
+
+/// Registers a new schema.
 async fn register(
     run_state: &RunState,
     api: &Api,
     subject: &str,
 ) -> Result<(v1::SchemaVersion, Value), ApiError> {
-    let value = run_state.value();
-    let schema =
-        v1::Schema { text: format!(r#"{{"type":"string","value":{}}}"#, value.0), ..Default::default() };
+    let (schema, value) = new_schema(run_state);
+    let reserved = run_state.schemas.borrow().highest_reserved;
     let request =
         v1::RegisterSchemaRequest { subject: subject.to_owned(), schema: Some(schema), ..Default::default() };
     let version = call!(api, schemas.register_schema(request))?.version.expect("the answer has a version");
     run_state.schemas.borrow_mut().named.push((version.id, value));
+    run_state.schemas.borrow_mut().new_ids.push((version.id, reserved));
     Ok((version, value))
 }
 

@@ -50,7 +50,7 @@ complete! {
     ListDeadRecordsResponse,
     RegisterSchemaResponse, FindSchemaResponse, CheckSchemaResponse, GetSchemaResponse, GetSchemaVersionResponse,
     ListSchemaVersionsResponse, DeleteSchemaVersionsResponse, DescribeSubjectResponse, ConfigureSubjectResponse,
-    DecodeRecordsResponse, EncodeValuesResponse, DescribeRegistryResponse,
+    DecodeRecordsResponse, EncodeValuesResponse, DescribeRegistryResponse, ImportSchemasResponse,
 }
 
 impl FilteredAnswer for QueueReply {}

@@ -45,6 +45,8 @@ fn write_request(text: &mut LimitedText, request: &dyn AnyRequest) -> fmt::Resul
         write!(text, "user {principal:?}{}", if *scram == Some(true) { " with SCRAM" } else { "" })
     } else if let Some(v1::RegisterSchemaRequest { subject, id, version, .. }) = any.downcast_ref() {
         write!(text, "subject {subject:?}, id {id:?}, version {version:?}")
+    } else if let Some(import) = any.downcast_ref() {
+        write_import(text, import)
     } else if let Some(v1::DeleteTokenRequest { id }) = any.downcast_ref() {
         // People sometimes pass the whole token in place of its id.
         match access::token_id(id) {
@@ -56,12 +58,29 @@ fn write_request(text: &mut LimitedText, request: &dyn AnyRequest) -> fmt::Resul
     }
 }
 
+/// Describes an import without the texts of its schemas.
+fn write_import(text: &mut LimitedText, request: &v1::ImportSchemasRequest) -> fmt::Result {
+    write!(text, "highest id {}", request.highest_id)?;
+    for v1::SchemaVersion { subject, version, id, is_deleted, .. } in &request.versions {
+        let state = if *is_deleted { ", deleted" } else { "" };
+        write!(text, "; subject {subject:?}, version {version}, id {id}{state}")?;
+    }
+    request.settings.iter().try_for_each(|settings| write!(text, "; {settings:?}"))
+}
+
 /// Only the answers that are named here are logged, because others have tokens or schemas.
 fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
-    if let Some(v1::RegisterSchemaResponse { version: Some(added), is_new }) = answer.downcast_ref() {
+    if let Some(v1::RegisterSchemaResponse { version: Some(added), is_new, .. }) = answer.downcast_ref() {
         let v1::SchemaVersion { subject, version, id, .. } = added;
         let state = if *is_new { "new" } else { "existing" };
         write!(text, "{state} version {version} of subject {subject:?}, id {id}")
+    } else if let Some(v1::ImportSchemasResponse { versions, settings, .. }) = answer.downcast_ref() {
+        // Problems and warnings can quote schemas.
+        let results = || versions.iter().chain(settings);
+        match results().filter(|one| !one.problem.is_empty()).count() {
+            0 => write!(text, "changes: {}", results().filter(|one| one.is_copied || one.is_deleted).count()),
+            problems => write!(text, "changes: 0, problems: {problems}"),
+        }
     } else if let Some(topic) = answer.downcast_ref() {
         write_restored_topic(text, topic)
     } else if let Some(response) = answer.downcast_ref() {

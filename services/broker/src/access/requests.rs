@@ -250,6 +250,7 @@ by_name! {
 
     // The registry checks the other rights: they depend on its versions and references.
     RegisterSchemaRequest, true, |self, access| self.id.map_or(Ok(()), |_| access.check(Alter, Resource::CLUSTER));
+    ImportSchemasRequest, !self.dry_run, |self, access| access.check(Alter, Resource::CLUSTER);
     FindSchemaRequest, false, |self, _access| Ok(());
     CheckSchemaRequest, false, |self, _access| Ok(());
     GetSchemaRequest, false, |self, _access| Ok(());

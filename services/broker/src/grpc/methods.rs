@@ -19,7 +19,7 @@ fn class_of(name: &str) -> Option<Method> {
         "RegisterSchema" | "FindSchema" | "CheckSchema" | "DecodeRecords" | "EncodeValues" => {
             Method::Exchange
         }
-        "RedriveDeadLetters" => Method::Exchange,
+        "ImportSchemas" | "RedriveDeadLetters" => Method::Exchange,
         "Poll" => Method::Poll,
         "Heartbeat" | "Settle" => Method::Heartbeat,
         "ProduceStream" => Method::Upload,

@@ -123,6 +123,7 @@ service!(impl SchemaService {
         decode_records(v1::DecodeRecordsRequest) -> v1::DecodeRecordsResponse;
         encode_values(v1::EncodeValuesRequest) -> v1::EncodeValuesResponse;
         describe_registry(v1::DescribeRegistryRequest) -> v1::DescribeRegistryResponse;
+        import_schemas(v1::ImportSchemasRequest) -> v1::ImportSchemasResponse;
     }
 });
 

@@ -139,4 +139,5 @@ operations! {
     decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse, schemas: Schemas::decode_records;
     encode_values(EncodeValuesRequest) -> EncodeValuesResponse, schemas: Schemas::encode_values;
     describe_registry(DescribeRegistryRequest) -> DescribeRegistryResponse, schemas: Schemas::describe_registry;
+    import_schemas(ImportSchemasRequest) -> ImportSchemasResponse, schemas: Schemas::import_schemas;
 }

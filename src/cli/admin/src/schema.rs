@@ -1,12 +1,10 @@
 //! `thalweg schema`: manage the schema registry.
 
 mod compare;
-mod content;
 mod file;
-mod import_plan;
 mod imports;
 mod register;
-mod rest;
+mod saved;
 mod transfer;
 mod usage;
 
@@ -35,9 +33,9 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
             (vec![line], json!({"subject": subject, "versions": versions, "permanent": permanent}))
         }
         SchemaCommand::Compare { subject, old, new } => compare::run(&admin, subject, old, new).await?,
-        SchemaCommand::Export(args) if args.place == "-" => return transfer::print(admin).await,
-        SchemaCommand::Export(args) => transfer::export(admin, &args).await?,
-        SchemaCommand::Import(args) => transfer::import(admin, &args).await?,
+        SchemaCommand::Export(args) if args.place == "-" => return transfer::print(&admin).await,
+        SchemaCommand::Export(args) => transfer::export(&admin, &args).await?,
+        SchemaCommand::Import(args) => transfer::import(&admin, &args).await?,
         SchemaCommand::Configure(args) => configure(&admin, args).await?,
         SchemaCommand::Usage => usage::run(&admin).await?,
     };
@@ -50,16 +48,39 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
 /// The output of a command, as text and as JSON.
 type Output = Result<(Vec<String>, Value), CliError>;
 
+/// Prints a warning. Its text can come from a schema or from another registry.
+fn warn(warning: &str) {
+    eprintln!("warning: {}", warning.replace(char::is_control, " "));
+}
+
+/// Prints warnings, and adds them to the JSON of a result if there are any.
+fn report_warnings(warnings: &[String], result: &mut Value) {
+    warnings.iter().for_each(|warning| warn(warning));
+    if !warnings.is_empty() {
+        result["warnings"] = json!(warnings);
+    }
+}
+
+/// The schema in a command's file, and the schemas in the files that it uses.
+fn read_schemas(args: &SchemaFile) -> Result<(proto::Schema, Vec<proto::SchemaImport>), CliError> {
+    let text = file::read_schema(&args.file)?;
+    match saved::schema_in(&text, args)? {
+        Some(schema) => Ok((schema, Vec::new())),
+        None => imports::read(args, text),
+    }
+}
+
 async fn check(global: &Global, admin: &Admin, file: SchemaFile) -> Result<(), CliError> {
-    let (schema, imports) = imports::read(&file)?;
+    let (schema, imports) = read_schemas(&file)?;
     let request =
         proto::CheckSchemaRequest { schema: Some(schema), subject: file.subject, version: None, imports };
-    let (subject, problems) =
-        (&request.subject, admin.check_schema(&request).await.map_err(schema_error)?.problems);
+    let subject = &request.subject;
+    let proto::CheckSchemaResponse { problems, warnings } =
+        admin.check_schema(&request).await.map_err(schema_error)?;
+    let mut value = json!({"subject": subject, "compatible": problems.is_empty(), "problems": problems});
+    report_warnings(&warnings, &mut value);
     match global.output {
-        OutputFormat::Json => {
-            print_json(&json!({"subject": subject, "compatible": problems.is_empty(), "problems": problems}))?
-        }
+        OutputFormat::Json => print_json(&value)?,
         OutputFormat::Text if problems.is_empty() => {
             print_line(&format!("the schema is compatible with subject {subject}"))?
         }

@@ -70,11 +70,11 @@ subject with its name: the path of an import, Avro's full name, or the path in a
     /// Copy all versions and levels of compatibility from a file, or from another registry. They keep their ids
     #[command(after_help = "Examples:
   thalweg schema import http://registry:8081
-  thalweg schema import schemas.json
+  thalweg schema import schemas.json --subject 'shop-*' --dry-run
 
-The registry takes no other new versions meanwhile. The command can run again, and then copies what is new.
-If you may not change the settings of the whole registry, only the imported subjects are locked.")]
-    Import(TransferArgs),
+The command checks everything first, and copies nothing if it finds a problem. It reserves all ids of the source,
+also those of subjects that are left out. It can run again, and then copies what is new.")]
+    Import(ImportArgs),
     /// Delete one or all versions of a subject. Their ids still work, until they are deleted permanently
     Delete {
         /// Name of the subject
@@ -102,7 +102,7 @@ pub struct SchemaFile {
     /// Name of the subject
     #[arg(value_name = "SUBJECT")]
     pub subject: String,
-    /// File with the schema, or - for standard input
+    /// File with the schema or with a saved response of a registry, or - for standard input
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Language of the schema. Default: avro for FILE.avsc, protobuf for FILE.proto, json for FILE.json
@@ -129,6 +129,27 @@ pub struct TransferArgs {
     /// File with the CA of the other registry. Default: the CAs that this machine trusts
     #[arg(long, env = "THALWEG_REGISTRY_CA_FILE", value_name = "FILE")]
     pub registry_ca_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    #[command(flatten)]
+    pub source: TransferArgs,
+    #[command(flatten)]
+    pub filter: SubjectFilter,
+    /// Only check the import, and change nothing
+    #[arg(long, env = "THALWEG_DRY_RUN", value_parser = FalseyValueParser::new())]
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct SubjectFilter {
+    /// Copy only this subject, and the versions that it references. PREFIX* names several. Can be repeated
+    #[arg(long = "subject", env = "THALWEG_SCHEMA_IMPORT_SUBJECT", value_name = "SUBJECT")]
+    pub subjects: Vec<String>,
+    /// Leave this subject out. PREFIX* names several. Can be repeated
+    #[arg(long = "exclude-subject", env = "THALWEG_SCHEMA_EXCLUDE_SUBJECT", value_name = "SUBJECT")]
+    pub excluded: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

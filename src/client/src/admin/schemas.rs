@@ -41,6 +41,8 @@ calls! {
     configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse;
     /// Tells how full the registry is, and which subjects take the most room.
     describe_registry(DescribeRegistryRequest) -> DescribeRegistryResponse;
+    /// Copies versions and settings of another registry, with their ids. Check the response for problems.
+    import_schemas(ImportSchemasRequest) -> ImportSchemasResponse;
     /// Turns the first records of a request into JSON. For any number, see [`thalweg_proto::schema_calls`].
     decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse;
     /// Encodes the first texts of a request with a subject's schema.

@@ -16,12 +16,16 @@ mod replica;
 mod restore;
 mod rights;
 mod saved_ids;
+mod statistics;
 mod validate;
 mod workers;
+
+pub use statistics::RefusedWrites;
 
 use parking_lot::Mutex;
 use replica::{Replica, Snapshot, Written, unknown_outcome};
 use rights::SubjectRights;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
@@ -31,7 +35,7 @@ use thalweg_core::ErrorCode;
 use thalweg_core::access::DeniedReference;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::{Change, Codecs, Registry, Rights, adds_schema, check_size};
+use thalweg_schema::{Change, Codecs, Registry, Rights, check_size, takes_ids};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 use tonic_prost::prost::Message;
@@ -68,6 +72,7 @@ pub struct Schemas {
     saves: backup::Saves,
     /// The coordinator's generation in which the ids were last compared with the object store.
     compared_generation: Mutex<Option<u64>>,
+    refused_writes: Mutex<BTreeMap<String, RefusedWrites>>,
 }
 
 impl Schemas {
@@ -85,6 +90,7 @@ impl Schemas {
             validators: Arc::new(Semaphore::new(RECORD_WORKERS)),
             saves: backup::Saves::default(),
             compared_generation: Mutex::default(),
+            refused_writes: Mutex::default(),
         }
     }
 
@@ -115,6 +121,15 @@ impl Schemas {
             check_size(request.schema.as_ref())?;
             self.change(caller, request, Registry::register).await
         })
+    }
+
+    /// Serves ImportSchemas.
+    pub fn import_schemas<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ImportSchemasRequest,
+    ) -> CallFuture<'a, (v1::ImportSchemasResponse, Charge)> {
+        Box::pin(self.change(caller, request, Registry::import))
     }
 
     /// Serves DeleteSchemaVersions.
@@ -258,7 +273,7 @@ impl Schemas {
                     turn = Some(timeout_at(until, self.changing.acquire()).await.map_err(|_| busy())?);
                 }
                 // If this skips ids, the write fails, and the change is planned again.
-                if records.iter().any(adds_schema) {
+                if records.iter().any(takes_ids) {
                     self.skip_saved_ids(caller, &base).await?;
                 }
                 match self.replica.write(caller, &base, records).await? {

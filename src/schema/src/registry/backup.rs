@@ -2,12 +2,13 @@
 
 use super::merge::{Merge, Skipped};
 use super::records::Key;
+use super::settings::{name_in_rules, settings_text};
 use super::{Change, Registry, Rights, forbidden};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::Timestamp;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::Operation;
+use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::SchemaRecord;
-use thalweg_proto::{ApiError, v1};
 
 /// The most ids in a warning.
 const MAX_AMBIGUOUS_IDS: usize = 20;
@@ -218,16 +219,4 @@ fn subject_text(subject: &str, rights: &dyn Rights) -> String {
     } else {
         "a subject".to_owned()
     }
-}
-
-/// The settings of the empty subject are those of all.
-fn name_in_rules(subject: &str) -> &str {
-    if subject.is_empty() { Resource::ALL_SUBJECTS.name } else { subject }
-}
-
-fn settings_text(settings: &v1::SubjectSettings) -> String {
-    let level = settings.compatibility().as_str_name().trim_start_matches("COMPATIBILITY_");
-    let compatibility = (settings.compatibility != 0).then(|| format!("compatibility {level}"));
-    let normalize = settings.normalize.map(|normalize| format!("normalize {normalize}"));
-    Vec::from_iter(compatibility.into_iter().chain(normalize)).join(", ")
 }

@@ -51,7 +51,8 @@ impl Registry {
         own.chain(others).map(|(id, _)| *id).collect()
     }
 
-    fn contradicts(&self, id: i32, schema: &StoredSchema) -> bool {
+    /// Whether the id names or has named another schema.
+    pub(super) fn contradicts(&self, id: i32, schema: &StoredSchema) -> bool {
         match self.schemas.get(&id) {
             Some(own) => !is_same(own, schema),
             None => self.removed_fingerprints(id).any(|removed| *removed != schema.fingerprint),

@@ -2,14 +2,18 @@
 
 mod backup;
 mod candidate;
+mod check;
+mod chosen_id;
 mod delete;
 mod ids;
+mod import;
 mod merge;
 mod read;
 mod records;
 mod register;
 mod removed;
 mod rights;
+mod rounding;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -17,8 +21,10 @@ mod usage;
 
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
-pub use records::{adds_schema, is_history};
+pub use records::{is_history, takes_ids};
+pub use register::MAX_VERSIONS;
 pub use rights::{AllRights, Rights};
+pub use usage::Totals;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
@@ -138,7 +144,7 @@ impl Registry {
     }
 
     /// The versions that have a schema.
-    fn versions_with(&self, id: i32) -> impl Iterator<Item = &VersionKey> {
+    pub(crate) fn versions_with(&self, id: i32) -> impl Iterator<Item = &VersionKey> {
         let from = self.by_id.range((id, (Arc::<str>::from(""), 0))..);
         from.take_while(move |(other, _)| *other == id).map(|(_, key)| key)
     }
@@ -150,6 +156,17 @@ impl Registry {
 
     pub(crate) fn ids_of_guid(&self, guid: &str) -> impl Iterator<Item = i32> + use<'_> {
         self.by_guid.range((guid.to_owned(), 0)..=(guid.to_owned(), i32::MAX)).map(|(_, id)| *id)
+    }
+
+    fn ids_of_fingerprint(&self, fingerprint: &Bytes) -> impl Iterator<Item = i32> + use<'_> {
+        self.by_fingerprint
+            .range((fingerprint.clone(), 0)..=(fingerprint.clone(), i32::MAX))
+            .map(|(_, id)| *id)
+    }
+
+    /// The schema of a subject's latest version that is not deleted.
+    fn latest_schema(&self, subject: &str) -> Option<&v1::Schema> {
+        self.version(subject, LATEST, false).and_then(|(_, latest)| self.schema(latest.id))
     }
 
     fn is_live(&self, key: &VersionKey) -> bool {

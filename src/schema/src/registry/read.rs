@@ -115,19 +115,42 @@ impl Registry {
             self.check_read(subject, None, rights)?;
             return Err(unknown_subject(subject));
         }
-        let candidate = self.candidate(request.schema.as_ref(), rights);
-        let found = candidate
-            .as_ref()
-            .ok()
-            .and_then(|candidate| self.find(subject, candidate, request.include_deleted, |_| true));
-        self.check_read(subject, found.map(|(key, _)| key), rights)?;
-        candidate?;
+        let found = self.prepare(request.schema.as_ref(), rights).and_then(|schema| {
+            match self.parse_candidate(schema.clone()) {
+                Ok(candidate) => Ok(self.find(subject, &candidate, request.include_deleted, |_| true)),
+                Err(error) => {
+                    self.find_text(subject, &schema, request.include_deleted).map(Some).ok_or(error)
+                }
+            }
+        });
+        let found_key = if let Ok(Some((key, _))) = found { Some(key) } else { None };
+        self.check_read(subject, found_key, rights)?;
+        let found = found?;
         let message = format!("subject {subject:?} has no version with this schema");
         let (key, version) =
             found.ok_or_else(|| ApiError::new(ErrorCode::UnknownSchema, message).with_field("schema"))?;
         let mut version = self.describe(key, version, true)?;
         self.convert(&mut version.schema, request.as_descriptor)?;
         Ok(v1::FindSchemaResponse { version: Some(version) })
+    }
+
+    /// The latest version with exactly this text and these references. A schema that cannot be parsed has no
+    /// other identity.
+    pub(super) fn find_text(
+        &self,
+        subject: &str,
+        wanted: &v1::Schema,
+        with_deleted: bool,
+    ) -> Option<(&VersionKey, &StoredSchemaVersion)> {
+        let fits = |wanted: &str, stored: &str| wanted.is_empty() || wanted == stored;
+        let is_wanted = |stored: &v1::Schema| {
+            (stored.format, &stored.text, &stored.references)
+                == (wanted.format, &wanted.text, &wanted.references)
+                && fits(&wanted.metadata, &stored.metadata)
+                && fits(&wanted.rule_set, &stored.rule_set)
+        };
+        self.versions_of(subject, with_deleted)
+            .rfind(|(_, version)| self.schema(version.id).is_some_and(is_wanted))
     }
 
     /// Serves `ListSchemaVersions`.

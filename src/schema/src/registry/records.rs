@@ -90,9 +90,9 @@ pub fn is_history(record: &SchemaRecord) -> bool {
     matches!(Key::decode(&record.key), Some(Key::Removed(_) | Key::FirstSkippedId | Key::RepairedLoss))
 }
 
-/// Whether a record gives an id to a schema.
-pub fn adds_schema(record: &SchemaRecord) -> bool {
-    record.value.is_some() && matches!(Key::decode(&record.key), Some(Key::Schema(_)))
+/// Whether a record gives an id to a schema, or reserves ids.
+pub fn takes_ids(record: &SchemaRecord) -> bool {
+    record.value.is_some() && matches!(Key::decode(&record.key), Some(Key::Schema(_) | Key::HighestId))
 }
 
 /// The memory of a schema.

@@ -97,6 +97,11 @@ impl Registry {
         rights.check(Operation::Read, subject).is_ok().then_some(id)
     }
 
+    /// Whether the version exists, and a rule lets the caller read it.
+    pub(super) fn has_readable_version(&self, key: &VersionKey, rights: &dyn Rights) -> bool {
+        self.versions.contains_key(key) && self.readable_subject([key], rights).is_some()
+    }
+
     /// Checks that the caller may read this version. If there is none, it needs the right for the subject.
     pub(super) fn check_read(
         &self,

@@ -2,7 +2,7 @@
 
 use super::records::Key;
 use super::{Change, Registry, Rights, check_subject, forbidden};
-use thalweg_core::access::Operation;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::v1::{Compatibility, SubjectMode, SubjectSettings};
 use thalweg_proto::{ApiError, v1};
 
@@ -13,7 +13,7 @@ const DEFAULTS: SubjectSettings = SubjectSettings {
 };
 
 /// The settings of `own`, and for the rest those of `other`.
-fn merged(own: SubjectSettings, other: SubjectSettings) -> SubjectSettings {
+pub(super) fn merged(own: SubjectSettings, other: SubjectSettings) -> SubjectSettings {
     let either = |own, other| if own == 0 { other } else { own };
     SubjectSettings {
         compatibility: either(own.compatibility, other.compatibility),
@@ -22,8 +22,19 @@ fn merged(own: SubjectSettings, other: SubjectSettings) -> SubjectSettings {
     }
 }
 
+/// Checks new settings, and the name of their subject.
+pub(super) fn check_settings(subject: &str, set: SubjectSettings) -> Result<(), ApiError> {
+    if !subject.is_empty() {
+        check_subject(subject)?;
+    }
+    Compatibility::try_from(set.compatibility)
+        .map_err(|_| ApiError::invalid("compatibility", "the level is not known"))?;
+    SubjectMode::try_from(set.mode).map_err(|_| ApiError::invalid("mode", "the mode is not known"))?;
+    Ok(())
+}
+
 impl Registry {
-    fn own_settings(&self, subject: &str) -> SubjectSettings {
+    pub(super) fn own_settings(&self, subject: &str) -> SubjectSettings {
         self.settings.get(subject).copied().unwrap_or_default()
     }
 
@@ -74,12 +85,7 @@ impl Registry {
         request: &v1::ConfigureSubjectRequest,
     ) -> Result<Change<v1::ConfigureSubjectResponse>, ApiError> {
         let (subject, set) = (request.subject.as_str(), request.set.unwrap_or_default());
-        if !subject.is_empty() {
-            check_subject(subject)?;
-        }
-        Compatibility::try_from(set.compatibility)
-            .map_err(|_| ApiError::invalid("compatibility", "the level is not known"))?;
-        SubjectMode::try_from(set.mode).map_err(|_| ApiError::invalid("mode", "the mode is not known"))?;
+        check_settings(subject, set)?;
         let (before, mut kept) = (self.own_settings(subject), self.own_settings(subject));
         for setting in &request.unset {
             match setting.as_str() {
@@ -129,4 +135,16 @@ impl Registry {
 
 fn name(subject: &str) -> String {
     if subject.is_empty() { "the registry".to_owned() } else { format!("subject {subject:?}") }
+}
+
+/// The settings of the empty subject are those of all.
+pub(super) fn name_in_rules(subject: &str) -> &str {
+    if subject.is_empty() { Resource::ALL_SUBJECTS.name } else { subject }
+}
+
+pub(super) fn settings_text(settings: &SubjectSettings) -> String {
+    let level = settings.compatibility().as_str_name().trim_start_matches("COMPATIBILITY_");
+    let compatibility = (settings.compatibility != 0).then(|| format!("compatibility {level}"));
+    let normalize = settings.normalize.map(|normalize| format!("normalize {normalize}"));
+    Vec::from_iter(compatibility.into_iter().chain(normalize)).join(", ")
 }

@@ -9,8 +9,33 @@ use thalweg_proto::v1;
 
 /// The most subjects in an answer.
 const MAX_SUBJECTS: usize = 1_000;
+/// The most subjects without versions in an answer.
+const MAX_WITHOUT_VERSIONS: usize = 5_000;
+
+/// The size of a registry.
+#[derive(Debug, Clone, Copy)]
+pub struct Totals {
+    /// The number of schemas.
+    pub schemas: usize,
+    /// The number of versions, including the soft-deleted ones.
+    pub versions: usize,
+    /// The approximate memory.
+    pub bytes: usize,
+    /// The size at which new versions are refused.
+    pub max_bytes: usize,
+}
 
 impl Registry {
+    /// The size of this state. Takes constant time.
+    pub fn totals(&self) -> Totals {
+        Totals {
+            schemas: self.schemas.len(),
+            versions: self.versions.len(),
+            bytes: self.bytes,
+            max_bytes: MAX_BYTES,
+        }
+    }
+
     /// Serves `DescribeRegistry`. The caller has checked the right on the cluster.
     pub fn usage(&self, rights: &dyn Rights) -> v1::DescribeRegistryResponse {
         let mut by_subject = BTreeMap::<&str, v1::SubjectUsage>::new();
@@ -24,6 +49,14 @@ impl Registry {
             by_subject.entry(subject).or_default().bytes +=
                 Key::Settings(subject.clone()).entry_bytes() as u64;
         }
+        let subjects_without_versions = by_subject
+            .iter()
+            .filter(|(subject, usage)| {
+                usage.version_count == 0 && rights.may(Operation::DescribeConfigs, subject)
+            })
+            .map(|(subject, _)| (*subject).to_owned())
+            .take(MAX_WITHOUT_VERSIONS)
+            .collect();
         let mut sorted = Vec::from_iter(by_subject);
         sorted.sort_by_key(|(_, usage)| Reverse(usage.bytes));
         let visible = sorted.into_iter().filter(|(subject, _)| rights.may(Operation::Describe, subject));
@@ -33,6 +66,7 @@ impl Registry {
             max_bytes: MAX_BYTES as u64,
             highest_id: self.highest_id,
             subjects: named.take(MAX_SUBJECTS).collect(),
+            subjects_without_versions,
         }
     }
 }

@@ -437,6 +437,7 @@ pub fn all(name: &str) -> Vec<Call> {
     calls.push(call("SchemaService", "GetSchema", &[], empty()));
     calls.push(call("SchemaService", "DecodeRecords", &[], empty()));
     calls.push(call("SchemaService", "DescribeRegistry", &[(Describe, Cluster)], empty()));
+    calls.push(call("SchemaService", "ImportSchemas", &[(Alter, Cluster)], empty()));
     let with_schemas =
         v1::ListSchemaVersionsRequest { subject: name(), with_schemas: true, ..Default::default() };
     calls.push(call("SchemaService", "ListSchemaVersions", &[(Read, Subject)], with_schemas));

@@ -8,7 +8,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_client::proto::SchemaFormat;
 
 /// The most MiB of a file with a schema.
-pub(super) const SCHEMA_MIB: u64 = 1;
+const SCHEMA_MIB: u64 = 1;
 
 /// The language of a command's file.
 pub(super) fn format_of(SchemaFile { file, format, .. }: &SchemaFile) -> Result<SchemaFormat, CliError> {
@@ -21,6 +21,17 @@ pub(super) fn format_of(SchemaFile { file, format, .. }: &SchemaFile) -> Result<
             "the name of the file {} does not tell its language; add --format avro, protobuf or json",
             file.display()
         ))),
+    }
+}
+
+/// The text of a file with a schema, with line feeds as its line ends.
+pub(super) fn read_schema(file: &Path) -> Result<String, CliError> {
+    let text = read(file, SCHEMA_MIB)?;
+    // `jq .schema` prints a schema as a string. Avro's own strings, such as "long", have none of these characters.
+    let unquoted = serde_json::from_str::<String>(text.trim_start_matches('\u{feff}')).ok();
+    match unquoted.filter(|inner| inner.contains(['{', '[', '"'])) {
+        Some(inner) => Ok(inner),
+        None => Ok(text.replace("\r\n", "\n").replace('\r', "\n")),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `thalweg schema register`: adds a schema, after the files that it uses.
 
-use super::{Output, imports};
+use super::{Output, read_schemas, report_warnings};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 use thalweg_cli_args::schemas::SchemaFile;
@@ -12,7 +12,7 @@ use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 
 pub(super) async fn run(admin: &Admin, file: SchemaFile, normalize: bool) -> Output {
-    let (schema, imports) = imports::read(&file)?;
+    let (schema, imports) = read_schemas(&file)?;
     let mut lines = Vec::new();
     let mut values = Vec::new();
     let mut numbers = HashMap::new();
@@ -43,7 +43,11 @@ pub(super) async fn run(admin: &Admin, file: SchemaFile, normalize: bool) -> Out
             true => format!("registered version {version} of subject {subject}, with id {id}"),
             false => format!("subject {subject} has this schema already: version {version}, with id {id}"),
         });
-        values.push(json!({"subject": subject, "version": version, "id": id, "guid": guid, "new": is_new}));
+        let mut value =
+            json!({"subject": subject, "version": version, "id": id, "guid": guid, "new": is_new});
+        let warnings = answer.warnings.iter().map(|warning| format!("subject {subject}: {warning}"));
+        report_warnings(&Vec::from_iter(warnings), &mut value);
+        values.push(value);
         numbers.insert(subject, version);
     }
     let mut value = values.pop().unwrap_or_default();
@@ -109,7 +113,7 @@ async fn existing_version(
 }
 
 /// Fails if the caller may not use this version as a reference.
-pub(super) async fn require_reference(admin: &Admin, subject: &str, version: i32) -> Result<(), CliError> {
+async fn require_reference(admin: &Admin, subject: &str, version: i32) -> Result<(), CliError> {
     let request = proto::GetSchemaVersionRequest {
         subject: subject.to_owned(),
         version: Some(version),

@@ -9,7 +9,7 @@ use thalweg_client::{Admin, proto};
 use thalweg_core::access::{Operation, Resource};
 
 pub(super) async fn run(admin: &Admin) -> Output {
-    let proto::DescribeRegistryResponse { bytes, max_bytes, highest_id, subjects } =
+    let proto::DescribeRegistryResponse { bytes, max_bytes, highest_id, subjects, .. } =
         admin.describe_registry(&proto::DescribeRegistryRequest {}).await.map_err(schema_error)?;
     if !permissions::may(admin, Operation::Describe, Resource::ALL_SUBJECTS).await? {
         eprintln!("note: subjects that you may not describe count for the size, but are not listed");

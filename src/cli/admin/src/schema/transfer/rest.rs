@@ -1,7 +1,7 @@
 //! [`Rest`]: another registry, through Confluent's REST API.
 
-use super::content::{Content, Settings, Version};
-use super::file;
+use super::content::{Content, REGISTRY, Settings, Version};
+use crate::schema::{file, warn};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Method, StatusCode, Url};
@@ -123,24 +123,61 @@ impl Rest {
         self.call(method, at, body).await?.ok_or_else(missing)
     }
 
+    /// Reads all versions and settings.
     pub(super) async fn read(&self) -> Result<Content, CliError> {
         let subjects: Vec<String> = self.must(Method::GET, (&["subjects"], "deleted=true"), None).await?;
+        let global = self.read_global_settings().await?;
+        let global_mode = global.others.get("mode").cloned();
         let mut content = Content::default();
-        content.settings.insert(String::new(), self.must(Method::GET, (&["config"], ""), None).await?);
-        let mut read = stream::iter(subjects).map(|subject| self.read_subject(subject)).buffered(AT_ONCE);
-        while let Some((subject, versions, settings)) = read.try_next().await? {
+        content.settings.insert(REGISTRY.to_owned(), global);
+        let reads = stream::iter(subjects).map(|subject| self.read_subject(subject, global_mode.as_ref()));
+        let mut reads = reads.buffered(AT_ONCE);
+        while let Some((subject, versions, settings)) = reads.try_next().await? {
             content.versions.extend(versions);
-            content.settings.extend(Some(subject).zip(settings));
+            content.settings.insert(subject, settings);
+        }
+        if let Some(known) = content.versions.iter().min_by_key(|one| one.deleted) {
+            let schema = self.optional(&["schemas", "ids", &known.id.to_string()], "fetchMaxId=true").await;
+            content.max_id = schema["maxId"].as_i64().and_then(|id| id.try_into().ok());
         }
         Ok(content)
     }
 
-    async fn read_subject(&self, name: String) -> Result<(String, Vec<Version>, Option<Settings>), CliError> {
-        let (subject, list) = (name.as_str(), ["subjects", &name, "versions"]);
-        let numbers = |query| self.call::<Vec<i32>>(Method::GET, (&list, query), None);
+    /// Reads something that not every registry or credential can tell. Returns null then.
+    async fn optional(&self, path: &[&str], query: &str) -> Value {
+        match self.call::<Value>(Method::GET, (path, query), None).await {
+            Ok(found) => found.unwrap_or_default(),
+            Err(error) => {
+                warn(&format!("{error}; going on without it"));
+                Value::Null
+            }
+        }
+    }
+
+    async fn read_global_settings(&self) -> Result<Settings, CliError> {
+        let mut settings: Settings = self.must(Method::GET, (&["config"], ""), None).await?;
+        if let Some(mode) = self.optional(&["mode"], "").await.get("mode") {
+            settings.others.insert("mode".to_owned(), mode.clone());
+        }
+        for (name, path) in
+            [("exporters", &["exporters"][..]), ("encryption keys", &["dek-registry", "v1", "keks"])]
+        {
+            settings.others.insert(name.to_owned(), self.optional(path, "").await);
+        }
+        Ok(settings)
+    }
+
+    /// `global_mode` is `None` if the registry does not tell its modes.
+    async fn read_subject(
+        &self,
+        name: String,
+        global_mode: Option<&Value>,
+    ) -> Result<(String, Vec<Version>, Settings), CliError> {
+        let subject = name.as_str();
+        let list = ["subjects", subject, "versions"];
         // In this order, a version that is registered meanwhile does not count as deleted.
-        let (all, live) =
-            (numbers("deleted=true").await?.unwrap_or_default(), numbers("").await?.unwrap_or_default());
+        let all: Vec<i32> = self.must(Method::GET, (&list, "deleted=true"), None).await?;
+        let live = self.call::<Vec<i32>>(Method::GET, (&list, ""), None).await?.unwrap_or_default();
         let mut versions = Vec::new();
         for number in all {
             let path = ["subjects", subject, "versions", &number.to_string()];
@@ -148,7 +185,14 @@ impl Rest {
             version.deleted = !live.contains(&number);
             versions.push(version);
         }
-        let settings = self.call(Method::GET, (&["config", subject], ""), None).await?;
+        let settings = self.call::<Settings>(Method::GET, (&["config", subject], ""), None).await?;
+        let mut settings = settings.unwrap_or_default();
+        if let Some(global_mode) = global_mode {
+            let own = self.optional(&["mode", subject], "").await;
+            if own["mode"] != *global_mode {
+                settings.others.insert("mode".to_owned(), own["mode"].clone());
+            }
+        }
         Ok((name, versions, settings))
     }
 
