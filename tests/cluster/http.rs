@@ -225,7 +225,8 @@ async fn the_openapi_file_has_the_parameters_that_the_broker_knows() {
             .as_object()
             .unwrap()
             .iter()
-            .filter(|(name, _)| *name != "parameters")
+            // The schema registry ignores unknown parameters.
+            .filter(|(name, operation)| *name != "parameters" && operation["tags"][0] != "schemas")
             .map(move |method| (path, method))
     }));
     assert_eq!(operations.len(), 20);

@@ -16,7 +16,7 @@ fn window(call: &mut Call) -> Result<(usize, usize), RegistryError> {
 }
 
 /// Lists versions. `entry` converts each, or leaves it out.
-async fn list(
+pub(super) async fn list(
     call: &mut Call,
     mut request: ListSchemaVersionsRequest,
     mut entry: impl FnMut(v1::SchemaVersion) -> Option<Value>,

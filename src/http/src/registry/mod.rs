@@ -4,6 +4,7 @@
 mod error;
 mod fields;
 mod lists;
+mod server;
 mod settings;
 mod versions;
 
@@ -36,7 +37,8 @@ const ROOTS: [&str; 9] = [
 
 /// Whether a path belongs to this API.
 pub(crate) fn has_path(path: &str) -> bool {
-    path.trim_start_matches('/').split('/').next().is_some_and(|root| ROOTS.contains(&root))
+    let path = path.trim_start_matches('/');
+    path.starts_with("v1/metadata/") || path.split('/').next().is_some_and(|root| ROOTS.contains(&root))
 }
 
 /// One request.
@@ -73,7 +75,7 @@ pub(crate) async fn serve(
     let path = Vec::from_iter(path.iter().map(String::as_str));
     let call = &mut Call {
         body: bodies.read(upstream.clone(), head, body).await?,
-        service: SchemaServiceClient::new(upstream).max_decoding_message_size(usize::MAX),
+        service: SchemaServiceClient::new(upstream.clone()).max_decoding_message_size(usize::MAX),
         query: Query::parse(head.uri.query().unwrap_or_default()),
     };
     let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
@@ -84,6 +86,7 @@ pub(crate) async fn serve(
         (["subjects", _], "POST") => versions::find(call, subject).await?,
         (["subjects", _], "DELETE") => json!(versions::delete(call, subject, None).await?),
         (["subjects", _, "versions"], "GET") => lists::numbers(call, subject).await?,
+        (["subjects", _, "metadata"], "GET") => versions::latest_with_metadata(call, subject).await?,
         (["subjects", _, "versions"], "POST") => versions::register(call, subject).await?,
         (["subjects", _, "versions", number], "GET") => {
             fields::version(versions::get(call, subject, number).await?)
@@ -109,7 +112,7 @@ pub(crate) async fn serve(
         (["schemas"], "GET") => lists::schemas(call).await?,
         (["schemas", "types"], "GET") => json!(["JSON", "PROTOBUF", "AVRO"]),
         (["schemas", by @ ("ids" | "guids"), name], "GET") => {
-            fields::schema_by_id(versions::schema(call, by, name).await?)
+            versions::describe_schema(call, by, name).await?
         }
         (["schemas", "ids", id, "schema"], "GET") => {
             return Ok(respond(
@@ -130,11 +133,14 @@ pub(crate) async fn serve(
             settings::unset(call, setting, subject).await?
         }
         (["contexts"], "GET") => json!(["."]),
+        (["v1", "metadata", "id"], "GET") => server::id(upstream).await?,
+        (["v1", "metadata", "version"], "GET") => server::version(upstream).await?,
         (
             ["subjects"] | ["subjects", _] | ["subjects", _, "versions"] | ["subjects", _, "versions", _],
             _,
         )
         | (["subjects", _, "versions", _, "schema" | "referencedby"], _)
+        | (["subjects", _, "metadata"] | ["v1", "metadata", "id" | "version"], _)
         | (
             ["compatibility", "subjects", _, "versions"] | ["compatibility", "subjects", _, "versions", _],
             _,

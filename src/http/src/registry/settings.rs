@@ -6,10 +6,12 @@ use serde_json::{Value, json};
 use thalweg_proto::v1::{self, Compatibility, SubjectMode, SubjectSettings};
 
 /// The settings of Confluent's registry that this one lacks.
-const UNSUPPORTED: [&str; 7] = [
+const UNSUPPORTED: [&str; 9] = [
     "alias",
+    "aliasForDeks",
     "compatibilityGroup",
     "validateFields",
+    "validateRules",
     "defaultMetadata",
     "overrideMetadata",
     "defaultRuleSet",
@@ -92,7 +94,7 @@ pub(super) async fn set(call: &mut Call, setting: Setting, subject: &str) -> Res
             RegistryError::new(42204, "the mode must be READWRITE, READONLY, READONLY_OVERRIDE or IMPORT")
         })?);
     } else {
-        fields.refuse(&UNSUPPORTED)?;
+        refuse_unsupported(&fields)?;
         set.normalize = fields.get("normalize", "true or false", Value::as_bool)?;
         if let Some(level) = fields.text("compatibility")?.or(fields.text("compatibilityLevel")?) {
             let wrong = || {
@@ -122,6 +124,20 @@ pub(super) async fn set(call: &mut Call, setting: Setting, subject: &str) -> Res
     let after = call.service.configure_subject(request).await?.into_inner().after.unwrap_or_default();
     let shown = if set == SubjectSettings::default() { after.effective.unwrap_or_default() } else { set };
     Ok(setting.to_json(shown, "compatibility"))
+}
+
+/// Refuses the settings that this registry lacks, unless they ask for what it does anyway.
+fn refuse_unsupported(fields: &Fields) -> Result<(), RegistryError> {
+    if fields.text("compatibilityPolicy")?.is_some_and(|policy| !policy.eq_ignore_ascii_case("STRICT")) {
+        return Err(RegistryError::new(42205, "this registry supports only the compatibilityPolicy STRICT"));
+    }
+    if fields.get("validateNewSchemas", "true or false", Value::as_bool)? == Some(false) {
+        return Err(RegistryError::new(
+            42205,
+            "validateNewSchemas cannot be turned off; import a legacy schema instead",
+        ));
+    }
+    fields.refuse(&UNSUPPORTED)
 }
 
 /// Removes the settings, and returns what they were.

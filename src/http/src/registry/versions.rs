@@ -1,7 +1,7 @@
 //! The requests about one schema or version.
 
 use super::fields::{self, Fields};
-use super::{Call, RegistryError};
+use super::{Call, RegistryError, lists};
 use serde_json::{Value, json};
 use thalweg_proto::v1;
 
@@ -22,14 +22,24 @@ pub(super) async fn register(call: &mut Call, subject: &str) -> Result<Value, Re
         version: fields.number("version")?,
         guid: id.and(fields.text("guid")?).unwrap_or_default().to_owned(),
     };
-    let mut version = call.service.register_schema(request).await?.into_inner().version.unwrap_or_default();
+    let response = call.service.register_schema(request).await?.into_inner();
+    let mut version = response.version.unwrap_or_default();
     // Python's client keeps this text, and later expects the form that it has sent.
-    if let Some(schema) =
-        version.schema.as_mut().filter(|schema| schema.format() == v1::SchemaFormat::Protobuf)
+    if let Some(schema) = &mut version.schema
+        && schema.format() == v1::SchemaFormat::Protobuf
+        && let Some(sent) = fields.text("schema")?.filter(|sent| !sent.is_empty())
     {
-        fields.text("schema")?.unwrap_or_default().clone_into(&mut schema.text);
+        sent.clone_into(&mut schema.text);
     }
-    Ok(fields::version(version))
+    Ok(with_warnings(fields::version(version), response.warnings))
+}
+
+/// Adds the field `warnings`, if there are any. Confluent's registry does not have it.
+fn with_warnings(mut response: Value, warnings: Vec<String>) -> Value {
+    if !warnings.is_empty() {
+        response["warnings"] = warnings.into();
+    }
+    response
 }
 
 pub(super) async fn find(call: &mut Call, subject: &str) -> Result<Value, RegistryError> {
@@ -54,15 +64,17 @@ pub(super) async fn check(
         version,
         imports: Vec::new(),
     };
-    let problems = match call.service.check_schema(request).await.map_err(RegistryError::from) {
-        Err(RegistryError { code: 42201, message }) if is_verbose => vec![message],
-        checked => checked?.into_inner().problems,
+    let checked = match call.service.check_schema(request).await.map_err(RegistryError::from) {
+        Err(RegistryError { code: 42201, message }) if is_verbose => {
+            v1::CheckSchemaResponse { problems: vec![message], warnings: Vec::new() }
+        }
+        checked => checked?.into_inner(),
     };
-    let mut answer = json!({"is_compatible": problems.is_empty()});
-    if is_verbose {
-        answer["messages"] = json!(problems);
+    let is_compatible = checked.problems.is_empty();
+    if !is_verbose {
+        return Ok(json!({"is_compatible": is_compatible}));
     }
-    Ok(answer)
+    Ok(with_warnings(json!({"is_compatible": is_compatible, "messages": checked.problems}), checked.warnings))
 }
 
 pub(super) async fn get(
@@ -78,6 +90,71 @@ pub(super) async fn get(
         with_referenced_by: false,
     };
     Ok(call.service.get_schema_version(request).await?.into_inner().version.unwrap_or_default())
+}
+
+/// The latest version whose metadata has all properties in the parameters `key` and `value`.
+pub(super) async fn latest_with_metadata(call: &mut Call, subject: &str) -> Result<Value, RegistryError> {
+    let keys = call.query.all("key");
+    let values = call.query.all("value");
+    if subject.is_empty() || keys.len() != values.len() {
+        return Err(RegistryError::new(
+            422,
+            "the request needs a subject, and one parameter value for each key",
+        ));
+    }
+    let has_properties = |schema: &v1::Schema| {
+        let metadata: Value = serde_json::from_str(&schema.metadata).unwrap_or_default();
+        let Some(properties) = metadata["properties"].as_object() else { return false };
+        keys.iter().zip(&values).all(|(key, wanted)| match properties.get(&*String::from_utf8_lossy(key)) {
+            Some(Value::String(text)) => wanted == text,
+            other => other.map(Value::to_string).is_some_and(|text| *wanted == text),
+        })
+    };
+    let include_deleted = call.flag("deleted");
+    let request = v1::ListSchemaVersionsRequest {
+        subject: subject.to_owned(),
+        include_deleted,
+        with_schemas: true,
+        ..Default::default()
+    };
+    let mut latest = None;
+    let note_match = |one: v1::SchemaVersion| {
+        if one.schema.as_ref().is_some_and(has_properties) {
+            latest = Some(one.version);
+        }
+        None
+    };
+    lists::list(call, request, note_match).await?;
+    if latest.is_none() {
+        // An unknown subject has its own error code.
+        latest_number(call, subject).await?;
+        return Err(RegistryError::new(
+            40403,
+            format!("subject {subject:?} has no version with this metadata"),
+        ));
+    }
+    let request = v1::GetSchemaVersionRequest {
+        subject: subject.to_owned(),
+        version: latest,
+        include_deleted,
+        as_descriptor: call.as_descriptor()?,
+        with_referenced_by: false,
+    };
+    Ok(fields::version(
+        call.service.get_schema_version(request).await?.into_inner().version.unwrap_or_default(),
+    ))
+}
+
+/// Like [`schema`], as JSON. `fetchMaxId` adds the registry's highest id, if the caller may see that.
+pub(super) async fn describe_schema(call: &mut Call, by: &str, name: &str) -> Result<Value, RegistryError> {
+    let mut described = fields::schema_by_id(schema(call, by, name).await?);
+    if call.flag("fetchMaxId") {
+        match call.service.describe_registry(v1::DescribeRegistryRequest {}).await {
+            Err(status) if status.code() == tonic::Code::PermissionDenied => {}
+            registry => described["maxId"] = registry?.into_inner().highest_id.into(),
+        }
+    }
+    Ok(described)
 }
 
 /// The schema with a name. `by` is `ids` or `guids`.

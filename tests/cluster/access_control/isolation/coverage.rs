@@ -43,6 +43,24 @@ fn each_http_route_has_an_entry() {
     assert!(unknown.is_empty(), "these routes were not found in the source: {unknown:?}");
 }
 
+#[test]
+fn the_openapi_file_has_exactly_the_routes_of_the_schema_registry() {
+    let text = std::fs::read_to_string(from_workspace(Path::new("src/http/openapi.json"))).unwrap();
+    let file: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let mut described = Vec::new();
+    for (path, operations) in file["paths"].as_object().unwrap() {
+        let tagged =
+            operations.as_object().unwrap().iter().filter(|(_, operation)| operation["tags"][0] == "schemas");
+        described
+            .extend(tagged.filter_map(|(method, _)| route_of(&format!("{} {path}", method.to_uppercase()))));
+    }
+    let routes = routes_in_folder(&from_workspace(Path::new("src/http/src/registry")));
+    for route in &routes {
+        assert!(described.iter().any(|one| matches(route, one)), "add {route:?} to openapi.json");
+    }
+    assert_eq!(described.len(), routes.len());
+}
+
 fn requests_of_the_shop_team() -> Vec<String> {
     let entries = SHOP_SCRIPTS.into_iter().flat_map(script::read);
     entries.filter(|entry| !entry.expected.prepares).map(|entry| entry.request).collect()
