@@ -44,7 +44,7 @@ fn metrics_match_the_docs() {
         variables: store.variables(),
         ..Setup::default()
     });
-    cluster.create_topic("events", 2, &["remote.storage.enable=true"]);
+    cluster.create_topic("events", 2, &["remote.storage.enable=true", "key.schema.validation=id"]);
     cluster.cli(&["produce", "events"]).input("one\ntwo\nthree\n").run().ok();
     let consume =
         ["consume", "events", "--group", "readers", "--auto-offset-reset", "earliest", "--max-records", "3"];

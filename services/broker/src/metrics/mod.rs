@@ -3,6 +3,7 @@
 mod compaction;
 mod delays;
 mod message_ids;
+mod schemas;
 mod tier;
 mod transactions;
 
@@ -164,7 +165,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 61] = [
+pub static FAMILIES: [&Family; 66] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -192,6 +193,11 @@ pub static FAMILIES: [&Family; 61] = [
     &delays::LATENESS,
     &delays::DELIVERED,
     &delays::CANCELLED,
+    &schemas::SCHEMAS,
+    &schemas::VERSIONS,
+    &schemas::BYTES,
+    &schemas::LIMIT,
+    &schemas::REFUSALS,
     &REPLICATED_IN,
     &REPLICATED_OUT,
     &CROSS_RACK,
@@ -367,6 +373,7 @@ impl Source for BrokerSource {
         transactions::report_markers(&parts.features.transactions, samples);
         parts.engine.replicas.tier().iter().for_each(|store| tier::report(store, samples));
         delays::report(&parts.features.delays, samples);
+        schemas::report(&parts.features.schemas, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());
         samples.count(&DENIED, &[], parts.access.audit().denials());
