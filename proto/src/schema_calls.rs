@@ -54,9 +54,8 @@ fn too_old(task: &str) -> ApiError {
 }
 
 /// Decodes records. `call` sends a request to `DecodeRecords`.
-pub async fn decode_records<E: From<ApiError>, F: Future<Output = Result<v1::DecodeRecordsResponse, E>>>(
+pub async fn decode_records<E, F: Future<Output = Result<v1::DecodeRecordsResponse, E>>>(
     records: &[v1::Record],
-    iso_times: bool,
     mut call: impl FnMut(v1::DecodeRecordsRequest) -> F,
 ) -> Result<Vec<v1::DecodedRecord>, E> {
     let mut decoded = Vec::with_capacity(records.len());
@@ -66,13 +65,32 @@ pub async fn decode_records<E: From<ApiError>, F: Future<Output = Result<v1::Dec
             continue;
         }
         let records = page(rest, Message::encoded_len);
-        let answer = call(v1::DecodeRecordsRequest { records, iso_times }).await?;
-        if iso_times && !answer.iso_times {
-            return Err(too_old("show times as ISO 8601 text").into());
-        }
+        let answer = call(v1::DecodeRecordsRequest { records, iso_times: false }).await?;
         decoded.extend(answer.records);
     }
     Ok(decoded)
+}
+
+/// Like [`decode_records`], and shows times as ISO 8601 text if `iso_times` is set.
+pub async fn decode_with_times<
+    E: From<ApiError>,
+    F: Future<Output = Result<v1::DecodeRecordsResponse, E>>,
+>(
+    records: &[v1::Record],
+    iso_times: bool,
+    mut call: impl FnMut(v1::DecodeRecordsRequest) -> F,
+) -> Result<Vec<v1::DecodedRecord>, E> {
+    let checked_call = |request: v1::DecodeRecordsRequest| {
+        let calling = call(v1::DecodeRecordsRequest { iso_times, ..request });
+        async move {
+            let answer = calling.await?;
+            if iso_times && !answer.iso_times {
+                return Err(E::from(too_old("show times as ISO 8601 text")));
+            }
+            Ok(answer)
+        }
+    };
+    decode_records(records, checked_call).await
 }
 
 /// The result for a record that does not fit into a request.
@@ -86,6 +104,25 @@ fn too_large(record: &v1::Record) -> v1::DecodedRecord {
     let key = result_for(&record.key, b"__key_schema_id");
     let value = result_for(&record.value, b"__value_schema_id");
     v1::DecodedRecord { key: key.names_schema.then_some(key), value: Some(value) }
+}
+
+/// Encodes texts of JSON with the schema that `with` names. Sets its version, so that later texts get the same one. `call`
+/// sends a request to `EncodeValues`. An error comes with the place of that request's first text.
+///
+/// For texts that were decoded, use [`TextEncoder`], which keeps their schemas.
+pub async fn encode_values<E, F: Future<Output = Result<v1::EncodeValuesResponse, E>>>(
+    with: &mut v1::EncodeValuesRequest,
+    texts: &[Bytes],
+    mut call: impl FnMut(v1::EncodeValuesRequest) -> F,
+) -> Result<Vec<Bytes>, (usize, E)> {
+    let mut values = Vec::with_capacity(texts.len());
+    while let Some(rest @ [_, ..]) = texts.get(values.len()..) {
+        let answer = call(v1::EncodeValuesRequest { json: page(rest, Bytes::len), ..with.clone() }).await;
+        let answer = answer.map_err(|error| (values.len(), error))?;
+        with.version = Some(answer.version);
+        values.extend(answer.values);
+    }
+    Ok(values)
 }
 
 /// A key or a value to encode.

@@ -1931,7 +1931,8 @@ type DecodedData struct {
 	NamesSchema bool `protobuf:"varint,5,opt,name=names_schema,json=namesSchema,proto3" json:"names_schema,omitempty"`
 	// With `json`: the GUID of the schema. Unlike the id, it means the same in every registry.
 	SchemaGuid string `protobuf:"bytes,6,opt,name=schema_guid,json=schemaGuid,proto3" json:"schema_guid,omitempty"`
-	// With `json`, for Protobuf: the full name of the message.
+	// With `json`, for Protobuf: the full name of the message. It ends with @ and the indexes if the writer numbers
+	// nested messages differently.
 	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2087,7 +2088,8 @@ type EncodeValuesRequest struct {
 	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The version's number. Absent or -1: the latest one.
 	Version *int32 `protobuf:"varint,2,opt,name=version,proto3,oneof" json:"version,omitempty"`
-	// For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
+	// For Protobuf: the name of the message, with or without its package. Empty: the message that the subject names, or
+	// else the first one of the file.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// One JSON text for each key or value.
 	Json [][]byte `protobuf:"bytes,4,rep,name=json,proto3" json:"json,omitempty"`

@@ -3413,7 +3413,8 @@ pub struct DecodedData {
     /// With `json`: the GUID of the schema. Unlike the id, it means the same in every registry.
     #[prost(string, tag = "6")]
     pub schema_guid: ::prost::alloc::string::String,
-    /// With `json`, for Protobuf: the full name of the message.
+    /// With `json`, for Protobuf: the full name of the message. It ends with @ and the indexes if the writer numbers
+    /// nested messages differently.
     #[prost(string, tag = "7")]
     pub message: ::prost::alloc::string::String,
 }
@@ -3439,7 +3440,8 @@ pub struct EncodeValuesRequest {
     /// The version's number. Absent or -1: the latest one.
     #[prost(int32, optional, tag = "2")]
     pub version: ::core::option::Option<i32>,
-    /// For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
+    /// For Protobuf: the name of the message, with or without its package. Empty: the message that the subject names, or
+    /// else the first one of the file.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
     /// One JSON text for each key or value.

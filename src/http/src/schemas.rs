@@ -5,7 +5,7 @@ use crate::query::Query;
 use crate::upstream::Upstream;
 use crate::write::Line;
 use bytes::Bytes;
-use thalweg_proto::schema_calls::{JsonText, TextEncoder, decode_records};
+use thalweg_proto::schema_calls::{JsonText, TextEncoder, decode_with_times};
 use thalweg_proto::v1;
 use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
 
@@ -40,7 +40,7 @@ impl Decoding {
             let mut client = schemas(&upstream);
             async move { Ok(client.decode_records(request).await?.into_inner()) }
         };
-        decode_records(records, self.iso_times, call).await
+        decode_with_times(records, self.iso_times, call).await
     }
 }
 

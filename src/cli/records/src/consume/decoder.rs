@@ -4,7 +4,7 @@ use bytes::Bytes;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Admin, ChunkRecords, ClientError, proto};
-use thalweg_proto::schema_calls::decode_records;
+use thalweg_proto::schema_calls::decode_with_times;
 use tokio::runtime::Handle;
 
 /// The most records that are decoded ahead of their printing, and the bytes after which no more are.
@@ -42,7 +42,7 @@ impl<'a> Decoder<'a> {
                 ahead.push(proto::Record { key, value, headers: headers.collect(), ..Default::default() });
             }
             let decoding =
-                decode_records(&ahead, self.iso_times, |request| decode_with_retries(admin, request));
+                decode_with_times(&ahead, self.iso_times, |request| decode_with_retries(admin, request));
             self.decoded =
                 Handle::current().block_on(decoding).map_err(|error| refused(error, None))?.into_iter();
         }

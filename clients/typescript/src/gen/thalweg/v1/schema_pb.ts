@@ -1005,7 +1005,8 @@ export type DecodedData = Message<"thalweg.v1.DecodedData"> & {
   schemaGuid: string;
 
   /**
-   * With `json`, for Protobuf: the full name of the message.
+   * With `json`, for Protobuf: the full name of the message. It ends with @ and the indexes if the writer numbers
+   * nested messages differently.
    *
    * @generated from field: string message = 7;
    */
@@ -1075,7 +1076,8 @@ export type EncodeValuesRequest = Message<"thalweg.v1.EncodeValuesRequest"> & {
   version?: number | undefined;
 
   /**
-   * For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
+   * For Protobuf: the name of the message, with or without its package. Empty: the message that the subject names, or
+   * else the first one of the file.
    *
    * @generated from field: string message = 3;
    */

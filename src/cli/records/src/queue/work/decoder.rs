@@ -5,7 +5,7 @@ use std::time::Duration;
 use thalweg_cli_common::connect::refused;
 use thalweg_client::proto::DecodedRecord;
 use thalweg_client::{Client, Job, JobError};
-use thalweg_proto::schema_calls::decode_records;
+use thalweg_proto::schema_calls::decode_with_times;
 
 /// How long a job is kept after a failed call. The queue redelivers it at once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ impl Decoder {
         let Some(client) = &self.client else { return Ok(DecodedRecord::default()) };
         let admin = &client.admin();
         let call = |request| async move { admin.decode_records(&request).await };
-        match decode_records(std::slice::from_ref(&job.record), self.iso_times, call).await {
+        match decode_with_times(std::slice::from_ref(&job.record), self.iso_times, call).await {
             Ok(mut decoded) => Ok(decoded.pop().unwrap_or_default()),
             Err(error) if error.retriable() => {
                 eprintln!("warning: {} cannot be decoded now, and is given back: {error}", job.position());
