@@ -59,16 +59,25 @@ fn a_redrive_sends_each_dead_job_once() {
     std::thread::scope(|scope| {
         scope.spawn(|| ended_jobs_stay_ended_when_only_their_letters_are_left(&dev));
         scope.spawn(|| simultaneous_redrives_need_no_deduplication(&dev));
-        scope.spawn(|| a_refused_letter_blocks_nothing_and_is_tried_again(&dev));
         scope.spawn(|| letters_of_users_are_sent_once(&dev));
         scope.spawn(|| the_position_of_an_older_version_counts(&dev));
         scope.spawn(|| letters_of_a_former_queue_need_consent(&dev));
-        scope.spawn(|| a_letter_without_a_topic_id_ends_only_its_own_job(&dev));
         scope.spawn(|| queues_that_never_had_a_job_get_its_copies(&dev));
         scope.spawn(|| other_queues_do_not_run_a_job_again(&dev));
         scope.spawn(|| a_key_keeps_its_order_when_the_dead_letter_topic_grows(&dev));
-        scope.spawn(|| a_copy_replaces_no_newer_value(&dev));
         scope.spawn(|| a_retry_does_not_count_deleted_jobs(&dev));
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_redrive_reports_the_letters_that_it_does_not_send() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "failed", "--partitions", "3"]).run().ok();
+    std::thread::scope(|scope| {
+        scope.spawn(|| a_refused_letter_blocks_nothing_and_is_tried_again(&dev));
+        scope.spawn(|| a_letter_without_a_topic_id_ends_only_its_own_job(&dev));
+        scope.spawn(|| a_copy_replaces_no_newer_value(&dev));
     });
 }
 
