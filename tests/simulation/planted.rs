@@ -84,15 +84,17 @@ fn stored_seed(bug: Bug) -> Plan {
         Bug::MarkerBeforeDecision => without_safeguards(22),
         Bug::WriteWithoutJoining => without_safeguards(10),
         Bug::NextMarkerDecides => without_safeguards(15),
-        Bug::MoveBeforeGivenBack => without_safeguards(9),
         Bug::AckBeforeSync => without_safeguards(8),
         Bug::UnfencedOwner => without_safeguards(7),
-        Bug::CommitBeforeDurable => without_safeguards(6),
+        Bug::CommitBeforeDurable | Bug::LostMarkerStays => without_safeguards(6),
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => without_safeguards(3),
-        Bug::NoDeduplication | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::LostMarkerStays => {
-            without_safeguards(2)
-        }
-        Bug::TopicKnownByName => with_safeguards(14),
+        Bug::NoDeduplication
+        | Bug::InSyncWithoutEnd
+        | Bug::TrustsAbortIndex
+        | Bug::CommitOfAnybody
+        | Bug::MoveBeforeGivenBack
+        | Bug::DeliveryWithNewEpoch => without_safeguards(2),
+        Bug::TopicKnownByName => with_safeguards(2),
         _ => without_safeguards(1),
     }
 }
