@@ -1,7 +1,7 @@
 //! Deduplication by message id, through each port. The simulation covers it under faults.
 
 use crate::delays::{delivered, json_lines, texts, waiting};
-use crate::harness::{Api, Cluster, Dev, Setup};
+use crate::harness::{Api, Cluster, Dev, Setup, eventually};
 use crate::http::Web;
 use serde_json::{Value, json};
 use thalweg_client::{Client, ProducerConfig, Record, Timestamp, TransactionalProducerConfig, message_id};
@@ -48,11 +48,20 @@ async fn a_repeat_gets_the_first_position_and_is_not_stored() {
     no_header_is_ignored_silently(&web).await;
     only_a_commit_takes_an_id(&dev, &web).await;
 
+    dev.cli(&["topic", "trim", "headers", "--offset", "1"]).run().ok();
     dev.kill();
     dev.restart();
     assert_eq!(post(&web, "copies/records", "a", "").await, repeat_of(0));
     assert_eq!(post(&web, "transactions/records", "committed", "").await, repeat_of(0));
     assert!(post(&web, "transactions/records", "aborted too", "").await[0]["offset"].as_i64() > Some(6));
+    a_new_leader_warns_of_deleted_ids(&dev, &web).await;
+}
+
+async fn a_new_leader_warns_of_deleted_ids(dev: &Dev, web: &Web) {
+    let has_warned = || String::from_utf8_lossy(&dev.log()).contains("may have been deleted");
+    assert!(!has_warned());
+    post(web, "headers/records", "b", "").await;
+    eventually("the warning", || has_warned().then_some(()));
 }
 
 async fn all_ports_choose_the_same_partition(dev: &Dev, web: &Web) {

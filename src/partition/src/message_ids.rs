@@ -148,7 +148,16 @@ impl Loader {
             return Ok(Offset::ZERO..Offset::ZERO);
         };
         let start = self.first_recent_segment(ids).await?;
-        Ok(self.skip_expired(ids, start..end).await?..end)
+        let start = self.skip_expired(ids, start..end).await?;
+        let log_start = self.partition.log_start();
+        if log_start > Offset::ZERO && start <= log_start {
+            tracing::warn!(
+                partition = %self.partition.topic_partition(),
+                %log_start,
+                "records within dedup.window.ms may have been deleted; their repeats would be stored again"
+            );
+        }
+        Ok(start..end)
     }
 
     /// The start of the first segment that was written within the window, on the disk or in the object store.
