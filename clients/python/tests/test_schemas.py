@@ -1,6 +1,7 @@
 """Keys and values with schemas. scripts/check-conformance runs these tests with a server."""
 
 import asyncio
+import json
 import os
 import sys
 import unittest
@@ -13,7 +14,7 @@ from google.protobuf.wrappers_pb2 import DoubleValue, FloatValue
 import thalweg
 import thalweg.aio
 from thalweg import Schema
-from thalweg._formats import message_indexes
+from thalweg._formats import avro, json_encoder, message_indexes
 from thalweg.testing import make_record
 from thalweg.v1.producer_pb2 import ProduceRequest, ProduceResponse
 from thalweg.v1.schema_pb2 import GetSchemaVersionRequest
@@ -73,6 +74,33 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
             self.client.encode(uuid.uuid4().hex, {"id": "", "typo": 1}, Schema("avro", WITH_REFERENCE["avro"][1]))
         data = self.client.encode(self.subject, b"abc", Schema("avro", '"bytes"'))
         self.assertEqual((data[5:], self.client.decode(make_record(data))), (b"abc", b"abc"))
+
+    def test_avro_changes_no_value(self):
+        def encode(schema, value):
+            return avro(json.dumps(schema), [])[0](value)
+
+        def record(name, **field):
+            return {"type": "record", "name": name, "fields": [{"name": "a", **field}]}
+
+        twins = [record("X", type="int"), record("Y", type="int")]
+        for schema, value in [(["null", "float"], 1e300), ("double", 2**53 + 1), (twins, {"a": 1})]:
+            self.assertRaises(ValueError, encode, schema, value)
+        for schema, value, payload in [
+            (twins, ("Y", {"a": 1}), b"\2\2"),
+            ([{"type": "int", "logicalType": "date"}, "string"], "20200101", b"\2\x1020200101"),
+            (["double", "long"], 2**53 + 1, b"\2\x82" + b"\x80" * 6 + b"\x20"),
+            (["float", "double"], 0.0, b"\2" + bytes(8)),
+            (record("n.R", type=["null", "R"]), {"a": {"a": None}}, b"\2\0"),
+            (record("R", type="bytes", default="\xff"), {}, b"\2\xff"),
+            (record("R", type="string", default=None), {"a": ""}, b"\0"),
+            ({"type": "enum", "name": "E", "symbols": ["a", "a-b"]}, "a-b", b"\2"),
+        ]:
+            self.assertEqual(encode(schema, value), payload)
+
+    def test_multiples_are_decimal(self):
+        encode = json_encoder('{"multipleOf": 0.01}', [])
+        self.assertEqual(encode(19.99), b"19.99")
+        self.assertRaises(ValueError, encode, 19.995)
 
     async def test_nulls_stay_and_mistakes_have_codes(self):
         client = self.client

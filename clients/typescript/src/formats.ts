@@ -44,7 +44,17 @@ function withValidNames<Schema>(schema: Schema): Schema {
 export async function avro(text: string, references: References): Promise<[Encode, Decode]> {
   const avsc = await optional<typeof import("avsc")>("avsc");
   if (!avsc) throw new ThalwegError("UNSUPPORTED", "Avro needs the package avsc; install it");
-  const options = { registry: {}, omitRecordMethods: true };
+  /** avsc would write a number that is too large as infinity. */
+  class Float extends avsc.types.FloatType {
+    _check(value: unknown, _flags: number, hook?: (value: unknown, type: unknown) => void): boolean {
+      const fits = typeof value === "number" && Number.isFinite(value) === Number.isFinite(Math.fround(value));
+      if (!fits) hook?.(value, this);
+      return fits;
+    }
+  }
+  const typeHook = (schema: unknown) =>
+    schema === "float" || (schema as { type?: unknown } | null)?.type === "float" ? new Float() : undefined;
+  const options = { registry: {}, omitRecordMethods: true, typeHook };
   for await (const [, used] of references((name) => name))
     avsc.Type.forSchema(withValidNames(JSON.parse(used)), options);
   const type = avsc.Type.forSchema(withValidNames(JSON.parse(text)), options);
@@ -81,6 +91,13 @@ function regExp(pattern: string, flags: string): RegExp {
 // Only ajv's generator of source files uses this.
 regExp.code = "new RegExp";
 
+/** Allows for the rounding of fractions: in binary, 19.99 is no multiple of 0.01. */
+function isMultiple(step: number, value: number): boolean {
+  const times = value / step;
+  const rounding = Number.isInteger(step) ? 0 : 2 * Number.EPSILON * Math.abs(times);
+  return Math.abs(times - Math.round(times)) <= rounding;
+}
+
 async function checkingEncoder(text: string, references: References): Promise<Encode | undefined> {
   const schema = JSON.parse(text);
   // pydantic writes 2020-12 without saying so. Draft 7 would misread its tuples.
@@ -96,6 +113,7 @@ async function checkingEncoder(text: string, references: References): Promise<En
     logger: false,
     code: { regExp },
   });
+  ajv.removeKeyword("multipleOf").addKeyword({ keyword: "multipleOf", type: "number", validate: isMultiple });
   const resolve: Resolve = (name, outer, at) => ajv.opts.uriResolver.resolve(JSON.parse(outer).$id ?? at, name);
   for await (const [name, used] of references(resolve)) ajv.addSchema(JSON.parse(used), name);
   const fits = ajv.compile(schema);

@@ -9,7 +9,7 @@ import { Client } from "thalweg";
 import { makeRecord } from "thalweg/testing";
 import { ProduceRequestSchema, ProduceResponseSchema } from "thalweg/v1/producer";
 import { SchemaService } from "thalweg/v1/schema";
-import { avro as avroCodec, messageIndexes } from "../dist/formats.js";
+import { avro as avroCodec, jsonEncoder, messageIndexes } from "../dist/formats.js";
 
 assert(process.env.THALWEG_BOOTSTRAP, "THALWEG_BOOTSTRAP must name a server for tests");
 const client = new Client();
@@ -67,6 +67,15 @@ test("nulls stay, and mistakes have codes", async () => {
   }
   await assert.rejects(decode(Buffer.of(0, 255, 255, 255, 255)), { code: "UNKNOWN_SCHEMA" });
   await assert.rejects(client.encode(randomUUID(), 1), { code: "UNKNOWN_SUBJECT" });
+});
+
+test("a float does not become infinite, and multiples are decimal", async () => {
+  const [encode, decode] = await avroCodec('["null", {"type": "float"}]', () => []);
+  for (const value of [0.5, Infinity, NaN]) assert.equal(decode(encode(value)), value);
+  assert.throws(() => encode(1e300), /float/);
+  const encodeJson = await jsonEncoder('{"multipleOf": 0.01}', () => [], console);
+  assert.equal(String(encodeJson(19.99)), "19.99");
+  assert.throws(() => encodeJson(19.995), /multiple/);
 });
 
 test("indexes name nested messages", () => {

@@ -1,9 +1,9 @@
 """The payloads of Avro, JSON and Protobuf. The optional packages are imported at their first use."""
 
-import io
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
+from fractions import Fraction
 from importlib import import_module
 from typing import Any
 
@@ -11,6 +11,7 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 from google.protobuf.message import Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from ._avro import AvroCodec
 from ._errors import Error, log
 
 Encode = Callable[[Any], bytes]
@@ -32,20 +33,8 @@ def avro(text: str, references: References) -> tuple[Encode, Decode]:
     if (schema.get("type") if isinstance(schema, dict) else schema) == "bytes":
         # Confluent's serializers write no length here.
         return lambda value: bytes(memoryview(value)), bytes
-    named: dict[str, Any] = {}
-    for _, used in references:
-        fastavro.parse_schema(json.loads(used), named)
-    # Only a record keeps the named types of its references. It adds no bytes.
-    outer = {"type": "record", "name": "_", "fields": [{"name": "value", "type": schema}]}
-    parsed = fastavro.parse_schema(outer, named)
-
-    def encode(value: object) -> bytes:
-        # The writer alone accepts some wrong values, such as a text for a boolean.
-        fastavro.validate({"value": value}, parsed)
-        fastavro.schemaless_writer(payload := io.BytesIO(), parsed, {"value": value}, strict_allow_default=True)
-        return payload.getvalue()
-
-    return encode, lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), parsed)["value"]
+    codec = AvroCodec(fastavro, text, (used for _, used in references))
+    return codec.encode, codec.decode
 
 
 def json_encoder(text: str, references: References) -> Encode:
@@ -63,8 +52,14 @@ def json_encoder(text: str, references: References) -> Encode:
     default = jsonschema.Draft202012Validator if '"prefixItems"' in text else jsonschema.Draft7Validator
     draft = jsonschema.validators.validator_for(schema, default)
     keywords = draft.VALIDATORS.keys() & _KEYWORDS_WITH_PATTERNS
-    tolerant = jsonschema.validators.extend(draft, {name: _tolerant(draft.VALIDATORS[name]) for name in keywords})
-    validator = tolerant(schema, registry=registry)
+    checks = {name: _tolerant(draft.VALIDATORS[name]) for name in keywords}
+
+    def multiple_of(validator: Any, step: float, value: object, _schema: object) -> Iterator[Exception]:
+        # In binary, 19.99 is no multiple of 0.01.
+        if validator.is_type(value, "number") and Fraction(str(value)) % Fraction(str(step)):
+            yield jsonschema.ValidationError(f"{value} is not a multiple of {step}")
+
+    validator = jsonschema.validators.extend(draft, {**checks, "multipleOf": multiple_of})(schema, registry=registry)
 
     def encode(value: object) -> bytes:
         payload = _to_json(value)
