@@ -158,6 +158,7 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     std::thread::sleep(CALM);
     load.begin("the upgrade");
     let before = level(&cluster);
+    schemas::import(&cluster, before, 10);
     for process in order(&cluster) {
         restart(&mut cluster, process, Some(&new));
         if before < NEWEST && matches!(process, Process::Broker(3)) {
@@ -182,6 +183,7 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     transactions::follow_the_level(&cluster, before, "at-the-old-level");
     queues::follow_the_level(&cluster, before, TOPIC);
     schemas::follow_the_level(&cluster, before);
+    schemas::import(&cluster, before, 20);
     delays::follow_the_level(&cluster, before);
     cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
     assert_eq!(level(&cluster), NEWEST);

@@ -1,6 +1,7 @@
 //! `thalweg schema export` and `import`: copy a whole registry, with its ids.
 
 mod batches;
+mod changes;
 mod content;
 mod export;
 mod import;
@@ -9,6 +10,7 @@ mod rest;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod unchecked;
 
 pub(super) use export::{export, print};
 pub(super) use import::import;

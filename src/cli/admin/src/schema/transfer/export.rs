@@ -1,11 +1,12 @@
 //! `thalweg schema export`: copies this cluster's registry to a file, or to another registry.
 
+use super::changes::Changes;
 use super::content::{Content, Settings, Version};
 use super::rest::Rest;
 use super::{Counts, own};
 use crate::schema::{Output, warn};
 use serde_json::json;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use thalweg_cli_args::schemas::TransferArgs;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::output::print_json;
@@ -53,9 +54,13 @@ async fn read(admin: &Admin) -> Result<Content, CliError> {
 /// Adds what the other registry lacks of `content`, and deletes what is deleted in `content`.
 async fn write(other: &Rest, content: &Content) -> Result<Counts, CliError> {
     let present = other.read().await?;
-    let changes = Changes::between(content, &present)?;
-    if !changes.added.is_empty() || !changes.deleted.is_empty() {
-        changes.write_in_import_mode(other).await?;
+    let changes = Changes::between(&content.in_order(), &present.versions);
+    if let Some((version, id)) = changes.conflict {
+        let message = format!("{version} has the id {} here, and {id} in the other registry", version.id);
+        return Err(CliError::failed(message));
+    }
+    if !changes.is_empty() {
+        write_in_import_mode(other, &changes).await?;
     }
     for (subject, settings) in &content.settings {
         let copied = settings.copied();
@@ -67,64 +72,29 @@ async fn write(other: &Rest, content: &Content) -> Result<Counts, CliError> {
             warn(&warning);
         }
     }
-    Ok(Counts { all: content.versions.len(), copied: changes.added.len(), deleted: changes.deleted.len() })
+    Ok(changes.counts(content.versions.len()))
 }
 
-/// The versions that another registry must change, each after those that it uses.
-#[derive(Default)]
-struct Changes<'a> {
-    added: Vec<&'a Version>,
-    deleted: Vec<&'a Version>,
+/// After a failure, the registry stays in the mode IMPORT. Otherwise it would give the remaining ids to new
+/// schemas.
+async fn write_in_import_mode(other: &Rest, changes: &Changes<'_>) -> Result<(), CliError> {
+    let earlier_mode = other.replace_mode(IMPORT).await?;
+    let still_closed =
+        |_: &CliError| warn("the other registry stays in the mode import; end that with PUT /mode");
+    write_versions(other, changes).await.inspect_err(still_closed)?;
+    if earlier_mode == IMPORT {
+        warn("the other registry was in the mode import, and stays in it; end that with PUT /mode");
+        return Ok(());
+    }
+    other.replace_mode(&earlier_mode).await.inspect_err(still_closed).map(drop)
 }
 
-impl<'a> Changes<'a> {
-    /// Fails if a version has different ids in the two.
-    fn between(content: &'a Content, present: &Content) -> Result<Changes<'a>, CliError> {
-        let by_key: HashMap<_, _> = present.versions.iter().map(|one| (one.key(), one)).collect();
-        let mut changes = Changes::default();
-        for version in content.in_order() {
-            let there = by_key.get(&version.key());
-            if let Some(there) = there.filter(|there| there.id != version.id) {
-                let message = format!(
-                    "{version} has the id {} here, and {} in the other registry",
-                    version.id, there.id
-                );
-                return Err(CliError::failed(message));
-            }
-            // The other registry decides whether a different text is the same schema.
-            let same = there.filter(|there| there.schema.text == version.schema.text);
-            if same.is_none_or(|same| same.deleted && !version.deleted) {
-                changes.added.push(version);
-            }
-            if version.deleted && !same.is_some_and(|same| same.deleted) {
-                changes.deleted.push(version);
-            }
-        }
-        Ok(changes)
+async fn write_versions(other: &Rest, changes: &Changes<'_>) -> Result<(), CliError> {
+    for version in &changes.added {
+        other.add(version).await.map_err(|error| error.with_detail(format_args!(" ({version})")))?;
     }
-
-    /// After a failure, the registry stays in the mode IMPORT. Otherwise it would give the remaining ids to new
-    /// schemas.
-    async fn write_in_import_mode(&self, other: &Rest) -> Result<(), CliError> {
-        let earlier_mode = other.replace_mode(IMPORT).await?;
-        let still_closed =
-            |_: &CliError| warn("the other registry stays in the mode import; end that with PUT /mode");
-        self.write(other).await.inspect_err(still_closed)?;
-        if earlier_mode == IMPORT {
-            warn("the other registry was in the mode import, and stays in it; end that with PUT /mode");
-            return Ok(());
-        }
-        other.replace_mode(&earlier_mode).await.inspect_err(still_closed).map(drop)
+    for version in &changes.deleted {
+        other.delete(version).await.map_err(|error| error.with_detail(format_args!(" ({version})")))?;
     }
-
-    async fn write(&self, other: &Rest) -> Result<(), CliError> {
-        for version in &self.added {
-            other.add(version).await.map_err(|error| error.with_detail(format_args!(" ({version})")))?;
-        }
-        // A version is deleted before those that it uses.
-        for version in self.deleted.iter().rev() {
-            other.delete(version).await.map_err(|error| error.with_detail(format_args!(" ({version})")))?;
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -1,11 +1,11 @@
 //! `thalweg schema import`: checks a whole source with dry runs, reserves its ids, and then copies it.
 
 use super::batches::{self, Batch};
-use super::content::{Content, settings_name};
+use super::content::{Content, Version, settings_name};
 use super::rest::Rest;
 use super::selection::{Findings, Selection};
-use super::{Counts, own};
-use crate::schema::{Output, file, report_warnings};
+use super::{Counts, own, unchecked};
+use crate::schema::{Output, file, report_warnings, warn};
 use std::path::Path;
 use thalweg_cli_args::schemas::{ImportArgs, TransferArgs};
 use thalweg_cli_common::error::CliError;
@@ -15,6 +15,7 @@ use thalweg_core::access::MAX_FREELY_IMPORTED_ID;
 
 /// The most MiB of a file.
 const FILE_MIB: u64 = 1024;
+const PROBLEMS_HINT: &str = "resolve these problems, or leave their subjects out with --exclude-subject";
 
 pub(in crate::schema) async fn import(admin: &Admin, args: &ImportArgs) -> Output {
     let content = read(&args.source).await?;
@@ -24,7 +25,11 @@ pub(in crate::schema) async fn import(admin: &Admin, args: &ImportArgs) -> Outpu
     }
     let Selection { versions, settings, mut findings, .. } = selection;
     let target = Target { admin, highest_id: content.highest_id() };
-    let plan = target.check(batches::split(&versions, &settings), &mut findings).await?;
+    let plan = match target.check(batches::split(&versions, &settings), &mut findings).await? {
+        Some(plan) => plan,
+        None if args.dry_run => return Err(old_broker()),
+        None => return import_unchecked(admin, &versions, &settings, findings).await,
+    };
     let (mut lines, mut value) = plan.counts.output(args.dry_run);
     report_warnings(&findings.warnings, &mut value);
     // Records have these ids even if their schemas must wait. But a faulty source must not use up all ids.
@@ -39,8 +44,9 @@ pub(in crate::schema) async fn import(admin: &Admin, args: &ImportArgs) -> Outpu
         if reserves { "reserved" } else { "not reserved yet" }
     );
     if !findings.problems.is_empty() {
-        let hint = "resolve these problems, or leave their subjects out with --exclude-subject";
-        return Err(refusal(&format!("nothing was imported, and {ids}"), &findings.problems).with_hint(hint));
+        return Err(
+            refusal(&format!("nothing was imported, and {ids}"), &findings.problems).with_hint(PROBLEMS_HINT)
+        );
     }
     if !args.dry_run {
         let hint = format!("the import is incomplete, but {ids}; run it again");
@@ -51,6 +57,28 @@ pub(in crate::schema) async fn import(admin: &Admin, args: &ImportArgs) -> Outpu
         None => format!("{ids}; the source does not tell whether it has used higher ones"),
     });
     Ok((lines, value))
+}
+
+/// The import through a broker that cannot check it.
+async fn import_unchecked(
+    admin: &Admin,
+    versions: &[&Version],
+    settings: &[proto::ImportedSettings],
+    mut findings: Findings,
+) -> Output {
+    findings.warnings.push(unchecked::WARNING.to_owned());
+    findings.warnings.iter().for_each(|warning| warn(warning));
+    if !findings.problems.is_empty() {
+        return Err(refusal("nothing was imported", &findings.problems).with_hint(PROBLEMS_HINT));
+    }
+    let (lines, mut value) = unchecked::copy(admin, versions, settings).await?.output(false);
+    value["warnings"] = findings.warnings.into();
+    Ok((lines, value))
+}
+
+fn old_broker() -> CliError {
+    CliError::failed("a broker is older than this program, and cannot check an import")
+        .with_hint("finish the upgrade, or import without --dry-run")
 }
 
 async fn read(args: &TransferArgs) -> Result<Content, CliError> {
@@ -79,16 +107,17 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
+    /// `None` if the broker is too old for that.
     async fn check<'b>(
         &self,
         batches: Vec<Batch<'b>>,
         findings: &mut Findings,
-    ) -> Result<Plan<'b>, CliError> {
+    ) -> Result<Option<Plan<'b>>, CliError> {
         let mut plan = Plan::default();
         let mut added_bytes = 0;
         let mut free_bytes = 0;
         for batch in batches {
-            let mut response = self.send(&batch, true).await?;
+            let Some(mut response) = self.send(&batch, true).await? else { return Ok(None) };
             // An earlier batch has reported the versions that this one repeats.
             response.versions.drain(..batch.repeated.len().min(response.versions.len()));
             add_findings(findings, &batch, &response);
@@ -106,17 +135,17 @@ impl Target<'_> {
                 format!("the import needs {added_bytes} bytes, and the registry has room for {free_bytes}");
             findings.problems.push(problem);
         }
-        Ok(plan)
+        Ok(Some(plan))
     }
 
     /// Each request reserves the ids, so an empty one does only that.
     async fn reserve_ids(&self) -> Result<(), CliError> {
-        self.send(&Batch::default(), false).await.map(drop)
+        self.send(&Batch::default(), false).await?.map(drop).ok_or_else(old_broker)
     }
 
     async fn copy(&self, batches: &[Batch<'_>]) -> Result<(), CliError> {
         for batch in batches {
-            let response = self.send(batch, false).await?;
+            let response = self.send(batch, false).await?.ok_or_else(old_broker)?;
             let failed = results(&response).filter(|result| !result.problem.is_empty());
             let problems = Vec::from_iter(failed.map(|result| result.problem.clone()));
             if !problems.is_empty() {
@@ -126,13 +155,15 @@ impl Target<'_> {
         Ok(())
     }
 
-    async fn send(&self, batch: &Batch<'_>, dry_run: bool) -> Result<proto::ImportSchemasResponse, CliError> {
+    /// `None` if the broker lacks the call.
+    async fn send(
+        &self,
+        batch: &Batch<'_>,
+        dry_run: bool,
+    ) -> Result<Option<proto::ImportSchemasResponse>, CliError> {
         match self.admin.import_schemas(&batch.to_request(self.highest_id, dry_run)).await {
-            Err(ClientError::Transport(status)) if status.code() == tonic::Code::Unimplemented => {
-                Err(CliError::failed("a broker is older than this program, and cannot check an import")
-                    .with_hint("finish the upgrade, or use the broker's own `thalweg`"))
-            }
-            response => response.map_err(schema_error),
+            Err(ClientError::Transport(status)) if status.code() == tonic::Code::Unimplemented => Ok(None),
+            response => response.map(Some).map_err(schema_error),
         }
     }
 }
