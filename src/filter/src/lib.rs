@@ -114,11 +114,12 @@ impl Filter {
         let key = Data::new(key, key_json);
         let value = Data::new(value, value_json);
         let undecoded = || decoded?.problem_in(self.parts()).map(Verdict::Undecoded);
+        let ambiguous = || thalweg_json::ambiguity_in(decoded?, self.parts()).map(Verdict::Open);
         let mut first_open = None;
         for condition in &self.0 {
             match condition.outcome(&key, &value, &headers) {
                 Outcome::Holds => {}
-                Outcome::Fails => return undecoded().unwrap_or(Verdict::Miss),
+                Outcome::Fails => return undecoded().or_else(ambiguous).unwrap_or(Verdict::Miss),
                 Outcome::Open(doubt) => first_open = first_open.or(Some((&condition.text, doubt))),
             }
         }

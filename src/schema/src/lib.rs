@@ -14,6 +14,7 @@ mod json_text;
 mod parsed;
 mod protobuf;
 mod registry;
+mod revision;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,7 @@
 //! [`Parsed`]: a checked schema of any format.
 
 use crate::compare::{Budget, Problems};
+use crate::revision::Revision;
 use crate::{avro, json, protobuf};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::{SchemaFormat, SchemaReference};
@@ -73,6 +74,13 @@ impl Parsed {
             }
         };
         Ok(Parsed { types, forms })
+    }
+
+    /// Parses an Avro schema, and prints its names as releases up to 0.10 did.
+    pub(crate) fn of_earlier_avro(text: &str, referenced: &[Referenced<'_>]) -> Result<Parsed, ApiError> {
+        let (text, referenced) = without_marks(text, referenced);
+        let (types, forms) = avro::parse_as(Revision::First, text, &referenced)?;
+        Ok(Parsed { types: Types::Avro(types), forms })
     }
 
     /// The text that the registry stores.

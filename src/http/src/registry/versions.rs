@@ -49,7 +49,8 @@ pub(super) async fn find(call: &mut Call, subject: &str) -> Result<Value, Regist
         include_deleted: call.flag("deleted"),
         as_descriptor: call.as_descriptor()?,
     };
-    Ok(fields::version(call.service.find_schema(request).await?.into_inner().version.unwrap_or_default()))
+    let response = call.service.find_schema(request).await?.into_inner();
+    Ok(with_warnings(fields::version(response.version.unwrap_or_default()), response.warnings))
 }
 
 pub(super) async fn check(

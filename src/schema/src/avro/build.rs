@@ -3,9 +3,11 @@
 //! It takes each schema whose data has a clear meaning, because other registries have stored such schemas.
 
 use super::decimal::Decimal;
+use super::digits;
 use super::print::{self, Definitions, Style, within_field};
 use super::time::TimeType;
 use super::types::{Enum, Field, Kind, Logical, Name, Record, Type, TypeId, Types};
+use crate::revision::Revision;
 use crate::{invalid, shortened};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -18,7 +20,7 @@ pub(super) fn build(
     schema: &Value,
     definitions: &Definitions<'_>,
 ) -> Result<(Types, Option<ApiError>), ApiError> {
-    let resolved = print::print(schema, definitions, Style::Resolved)?;
+    let resolved = print::print(schema, definitions, Style::Resolved, Revision::Current)?;
     let mut builder = Builder {
         types: Types(Vec::new()),
         named: HashMap::new(),
@@ -138,7 +140,7 @@ impl<'a> Builder<'a> {
         let default = field.get("default").map(|default| match default {
             // Avro's Java library takes such a number in quotes.
             Value::String(number) if is_float && Exact::parse(number).is_some() => number.clone(),
-            _ => default.to_string(),
+            _ => digits::to_text(default),
         });
         Ok(Field {
             name: name.to_owned(),

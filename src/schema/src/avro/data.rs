@@ -3,9 +3,8 @@
 use super::binary::Reader;
 use super::print::Definitions;
 use super::types::{Kind, ROOT, Types};
-use super::{build, from_json, json_of, to_json};
+use super::{build, digits, from_json, json_of, to_json};
 use crate::data::{Fault, JsonOutput, Steps, Times, zigzag};
-use crate::json_text;
 use crate::parsed::Referenced;
 use std::io;
 use thalweg_proto::ApiError;
@@ -17,7 +16,7 @@ pub(crate) struct Codec {
 
 impl Codec {
     pub(crate) fn of(text: &str, referenced: &[Referenced<'_>]) -> Result<Codec, ApiError> {
-        let (schema, _) = json_text::parse(text)?;
+        let schema = digits::parse(text)?;
         let others = json_of(referenced)?;
         let (types, _) = build::build(&schema, &Definitions::of(&others)?)?;
         Ok(Codec { types })

@@ -5,6 +5,7 @@ mod build;
 mod compare;
 mod data;
 mod decimal;
+mod digits;
 mod from_json;
 mod print;
 mod simple;
@@ -16,29 +17,40 @@ mod types;
 
 pub(crate) use compare::compare;
 pub(crate) use data::Codec;
-pub(crate) use print::type_names;
+pub(crate) use print::{may_have_ambiguous_name, type_names};
 pub(crate) use types::Types;
 
 use crate::json_text;
 use crate::parsed::{Forms, Referenced};
+use crate::revision::Revision;
 use print::{Definitions, Style};
 use serde_json::Value;
 use thalweg_proto::ApiError;
 
 pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Types, Forms), ApiError> {
-    let (schema, _) = json_text::parse(text)?;
+    parse_as(Revision::Current, text, referenced)
+}
+
+/// Like [`parse`], with the names that this revision prints.
+pub(crate) fn parse_as(
+    revision: Revision,
+    text: &str,
+    referenced: &[Referenced<'_>],
+) -> Result<(Types, Forms), ApiError> {
+    let schema = digits::parse(text)?;
     let others = json_of(referenced)?;
     let definitions = Definitions::of(&others)?;
-    let print = |style| print::print(&schema, &definitions, style);
+    let print =
+        |style| print::print(&schema, &definitions, style, revision).map(|form| digits::to_text(&form));
     let (types, broken_rule) = build::build(&schema, &definitions)?;
-    let exact = print(Style::Exact)?.to_string();
+    let exact = print(Style::Exact)?;
     // A definition moves to the first use of its type. The stored text must not get too deep by that.
     json_text::parse(&exact)?;
     let forms = Forms {
         stored: exact.clone(),
         exact,
-        normal: print(Style::Normal)?.to_string(),
-        inlined: Some(print(Style::Inlined)?.to_string()),
+        normal: print(Style::Normal)?,
+        inlined: Some(print(Style::Inlined)?),
         is_generated: false,
         broken_rule,
         warnings: Vec::new(),
@@ -47,5 +59,5 @@ pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Types,
 }
 
 fn json_of(referenced: &[Referenced<'_>]) -> Result<Vec<Value>, ApiError> {
-    referenced.iter().map(|one| Ok(json_text::parse(one.text)?.0)).collect()
+    referenced.iter().map(|one| digits::parse(one.text)).collect()
 }

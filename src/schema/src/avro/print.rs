@@ -1,7 +1,9 @@
 //! Prints an Avro schema in the layout of Avro's Java library, which decides the GUID.
 
+use super::digits;
 use crate::compare::Budget;
 use crate::json_text::sorted;
+use crate::revision::Revision;
 use crate::{MAX_NAME_BYTES, MAX_NESTING, invalid, too_deep};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeSet, HashMap};
@@ -52,10 +54,16 @@ impl<'a> Definitions<'a> {
     }
 }
 
-pub(super) fn print(schema: &Value, definitions: &Definitions<'_>, style: Style) -> Result<Value, ApiError> {
+pub(super) fn print(
+    schema: &Value,
+    definitions: &Definitions<'_>,
+    style: Style,
+    revision: Revision,
+) -> Result<Value, ApiError> {
     // The printer reports a wrong definition itself, with its field.
     let own = &Definitions::of(std::slice::from_ref(schema)).unwrap_or_default();
-    let mut printer = Printer { definitions, own, style, defined: HashMap::new(), budget: Budget::default() };
+    let mut printer =
+        Printer { definitions, own, style, revision, defined: HashMap::new(), budget: Budget::default() };
     printer.schema(schema, Place { read_in: "", printed_in: "", depth: 0, is_inlined: false })
 }
 
@@ -105,6 +113,7 @@ struct Printer<'a> {
     /// Those of the schema itself.
     own: &'a Definitions<'a>,
     style: Style,
+    revision: Revision,
     /// The definitions that are printed.
     defined: HashMap<String, &'a Object>,
     /// Counts the bytes of full names, which can be much longer than the names in the source.
@@ -144,7 +153,7 @@ impl<'a> Printer<'a> {
             return Ok(json!(name));
         }
         let definitions = self.definitions;
-        let is_known = |name: &String| self.defined.contains_key(name) || definitions.0.contains_key(name);
+        let is_known = |name: &String| self.is_known(name);
         let Some(name) = [full_name(name, place.read_in), name.to_owned()].into_iter().find(is_known) else {
             return self.defined_later(name, place);
         };
@@ -152,7 +161,7 @@ impl<'a> Printer<'a> {
             Some((object, read_in)) if matches!(self.style, Style::Inlined | Style::Resolved) => {
                 self.named(object, Place { read_in, is_inlined: true, ..place })
             }
-            _ => self.name(&name, place.printed_in),
+            _ => self.reference(&name, place.printed_in),
         }
     }
 
@@ -163,6 +172,23 @@ impl<'a> Printer<'a> {
             Some((object, read_in)) => self.named(object, Place { read_in, ..place }),
             None => Err(invalid(format!("the type {name} is not known; define it, or add a reference"))),
         }
+    }
+
+    /// Whether a full name can be used here without a definition.
+    fn is_known(&self, name: &str) -> bool {
+        self.defined.contains_key(name) || self.definitions.0.contains_key(name)
+    }
+
+    /// A use of a named type. It keeps its dot if the short name would mean another type.
+    fn reference(&mut self, name: &str, printed_in: &str) -> Result<Value, ApiError> {
+        let usual = self.name(name, printed_in)?;
+        if self.style == Style::Resolved || self.revision == Revision::First {
+            return Ok(usual);
+        }
+        let (namespace, short) = split(name);
+        let read_as = full_name(name, printed_in);
+        let is_ambiguous = PRIMITIVES.contains(&short) || (read_as != name && self.is_known(&read_as));
+        Ok(if is_ambiguous { json!(format!("{namespace}.{short}")) } else { usual })
     }
 
     /// A full name as it is written in a namespace.
@@ -180,7 +206,7 @@ impl<'a> Printer<'a> {
         let (namespace, short) = split(&name);
         if let Some(first) = self.defined.get(&name) {
             if around.is_inlined || std::ptr::eq(*first, object) || *first == object {
-                return self.name(&name, around.printed_in);
+                return self.reference(&name, around.printed_in);
             }
             return Err(invalid(format!("the type {name} is defined twice")));
         }
@@ -233,7 +259,11 @@ impl<'a> Printer<'a> {
         out.insert("name".to_owned(), json!(name));
         out.insert("type".to_owned(), kind.map_err(|error| within_field(error, name))?);
         self.add_doc(&mut out, field);
-        out.extend(field.get("default").map(|default| ("default".to_owned(), self.attribute(default))));
+        if let Some(default) = field.get("default") {
+            let exact = self.attribute(default);
+            let default = if has_only_floats(&out["type"]) { digits::rounded(exact) } else { exact };
+            out.insert("default".to_owned(), default);
+        }
         match field
             .get("order")
             .map(|order| order.as_str().unwrap_or_default().to_ascii_lowercase())
@@ -287,6 +317,21 @@ impl<'a> Printer<'a> {
         }
         Ok(names)
     }
+}
+
+/// Whether each number of a type is a `float` or a `double`, so that more digits do not change its value.
+fn has_only_floats(schema: &Value) -> bool {
+    match schema.as_str().or(schema["type"].as_str()) {
+        Some("array") => has_only_floats(&schema["items"]),
+        Some("map") => has_only_floats(&schema["values"]),
+        Some(kind) => ["null", "boolean", "string", "float", "double"].contains(&kind),
+        None => schema.as_array().is_some_and(|branches| branches.iter().all(has_only_floats)),
+    }
+}
+
+/// Whether a printed schema may have a name that [`Revision::First`] prints differently, such as `n.int` or `.Top`.
+pub(crate) fn may_have_ambiguous_name(printed: &str) -> bool {
+    printed.contains("\".") || PRIMITIVES.iter().any(|primitive| printed.contains(&format!(".{primitive}\"")))
 }
 
 /// Names the innermost field in an error.

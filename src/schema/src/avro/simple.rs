@@ -1,8 +1,8 @@
 //! Encodes the JSON of values that have no parts. Numbers are read from their text, so they stay exact.
 
 use super::binary::{write_bytes, write_count, write_long};
-use super::decimal;
 use super::types::{Kind, Logical, Type};
+use super::{decimal, digits};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::str::FromStr;
@@ -50,10 +50,11 @@ fn whole_number(of: &Type, json: &str) -> Option<i64> {
     }
 }
 
-/// Whether a number in a schema can have lost digits. Unless it is a `long`, it was read as a `double`.
+/// Whether a number in a schema can have lost digits. Other registries and releases up to 0.10 store it as a `double`,
+/// unless it is a `long`.
 fn may_be_rounded(json: &str) -> bool {
     let is_too_long = |number: Exact| number.point.max(number.digits.len() as i64) > i64::from(f64::DIGITS);
-    json.parse::<i64>().is_err() && Exact::parse(json).is_some_and(is_too_long)
+    json.parse::<i64>().is_err() && !digits::is_long(json) && Exact::parse(json).is_some_and(is_too_long)
 }
 
 fn bytes(of: &Type, json: &str, source: Source) -> Option<Vec<u8>> {

@@ -177,7 +177,7 @@ fn numbers_stay_the_same_or_are_refused() {
     }
     assert_eq!(encode("'float'", "3.4028235e38").unwrap(), f32::MAX.to_le_bytes());
     assert_eq!(encode("'double'", "1152921504606847000"), encode("'double'", "1152921504606846976"));
-    for (schema, value) in [("'float'", "16777217"), ("'float'", "1e-50"), ("'double'", "9007199254740993")] {
+    for (schema, value) in [("'float'", "1e39"), ("'float'", "1e-500"), ("'double'", "9007199254740993")] {
         assert_refused(schema, value, "can hold");
     }
     let wide = format!("['float','double',{}]", decimal(30, 20));
@@ -185,9 +185,41 @@ fn numbers_stay_the_same_or_are_refused() {
     assert_eq!(again(&wide, "0.12345678901234567891", Times::Plain), "{'bytes':0.12345678901234567891}");
     assert_refused(&decimal(9, 2), "1e9223372036854775807", "a decimal");
     assert_refused("['long','double']", "9007199254740993.0", "can hold");
-    let rounded = format!("{},'default':12345678901234567.89", decimal(30, 2));
+    let rounded = format!("{},'default':1.2345678901234568e16", decimal(30, 2));
     assert_refused(&record("R", &[("a", &rounded)]), "{}", "its default does not fit");
     assert_refused("'string'", r"'\ud800'", "expected string");
+}
+
+#[test]
+fn the_default_of_a_decimal_keeps_all_its_digits() {
+    let long = "1.50000000000000000001";
+    let stored = |of: &str, default: &str| {
+        forms(&record("R", &[("a", &format!("{of},'default':{default}"))])).unwrap().stored
+    };
+    for (of, default) in [
+        (decimal(30, 20), long.to_owned()),
+        (decimal(30, 2), "12345678901234567.89".to_owned()),
+        (decimal(30, 0), "-100000000000000000000001".to_owned()),
+        (format!("[{},'null']", decimal(30, 20)), long.to_owned()),
+        (record("I", &[("b", &decimal(30, 20))]), format!("{{'b':{long}}}")),
+    ] {
+        assert_eq!(again(&stored(&of, &default), "{}", Times::Plain), format!("{{'a':{default}}}"));
+    }
+    assert_refused(&stored(&decimal(9, 2), long), "{}", "its default does not fit");
+    assert_refused(&stored(&decimal(9, 2), "1e-400"), "{}", "its default does not fit");
+    assert_eq!(stored("['double','null']", long), stored("['double','null']", "1.5"));
+}
+
+#[test]
+fn a_stored_name_does_not_become_that_of_another_type() {
+    for name in ["n.int", "n.null", "n.record", ".R"] {
+        let inner = record(name, &[("x", "'int'")]);
+        let sent =
+            forms(&record("n.R", &[("a", &inner), ("b", &format!("'{name}'")), ("c", &inner)])).unwrap();
+        let value = "{'a':{'x':1},'b':{'x':2},'c':{'x':3}}";
+        assert_eq!(again(&sent.stored, value, Times::Plain), value);
+        assert_eq!(forms(&sent.normal).unwrap().stored, sent.stored);
+    }
 }
 
 #[test]

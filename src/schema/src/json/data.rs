@@ -5,6 +5,7 @@ use super::{Types, graph_of, read, validate};
 use crate::data::{Fault, Formats, JsonOutput, Steps};
 use crate::json_text::tokens;
 use crate::parsed::Referenced;
+use crate::revision::Revision;
 use std::io::Write;
 use thalweg_proto::ApiError;
 
@@ -22,9 +23,13 @@ pub(crate) struct Codec {
 }
 
 impl Codec {
-    pub(crate) fn of(text: &str, referenced: &[Referenced<'_>]) -> Result<Codec, ApiError> {
+    pub(crate) fn of(
+        text: &str,
+        referenced: &[Referenced<'_>],
+        revision: Revision,
+    ) -> Result<Codec, ApiError> {
         let schema = read(text)?;
-        let (types, _) = graph_of(&schema, text.len(), referenced)?;
+        let (types, _) = graph_of(&schema, text.len(), referenced, revision)?;
         Ok(Codec { types: Box::new(types), title: schema.text_of("title").map(str::to_owned) })
     }
 

@@ -1,6 +1,8 @@
 //! [`Dialect`]: which keywords count in a schema.
 
+use super::documents::REFERENCES;
 use super::value::Json;
+use crate::revision::Revision;
 use referencing::Draft;
 
 /// The drafts, by a part of their address. People write the rest of it in many ways.
@@ -15,23 +17,49 @@ const DRAFTS: [(&str, Draft); 5] = [
 /// The draft that `$schema` names. Without one, it is draft 7 with the keywords of later drafts: Confluent's registry
 /// assumes draft 7, and pydantic writes 2020-12.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Dialect(Option<Draft>);
+pub(super) struct Dialect {
+    named: Option<Draft>,
+    /// In [`Revision::First`]: the draft whose keywords count, unless `$schema` has the exact address of one.
+    assumed: Option<Draft>,
+}
 
 impl Dialect {
+    /// The dialect of those documents of a schema that do not name one.
+    pub(super) fn around(root: &Json, revision: Revision) -> Dialect {
+        let assumed = match revision {
+            Revision::Current => None,
+            Revision::First if has_exact_draft(root) => {
+                Some(Dialect::default().of_inner(root).draft_of_keywords())
+            }
+            Revision::First => Some(Draft::Draft7),
+        };
+        Dialect { named: None, assumed }
+    }
+
     /// The dialect of a schema within one that has this dialect.
     pub(super) fn of_inner(self, schema: &Json) -> Dialect {
         let address = schema.text_of("$schema").unwrap_or_default();
-        let named = DRAFTS.iter().find(|(part, _)| address.contains(part));
-        named.map_or(self, |(_, draft)| Dialect(Some(*draft)))
+        let Some((_, draft)) = DRAFTS.iter().find(|(part, _)| address.contains(part)) else { return self };
+        Dialect { named: Some(*draft), assumed: if has_exact_draft(schema) { None } else { self.assumed } }
+    }
+
+    fn draft_of_keywords(self) -> Draft {
+        self.assumed.or(self.named).unwrap_or(Draft::Draft202012)
+    }
+
+    /// The keywords that are references in each draft.
+    fn references(self) -> &'static [&'static str] {
+        if self.assumed.is_some() { &REFERENCES } else { &["$ref"] }
     }
 
     pub(super) fn has(self, keyword: &str) -> bool {
-        self.0.unwrap_or(Draft::Draft202012).is_known_keyword(keyword)
+        self.draft_of_keywords().is_known_keyword(keyword) || self.references().contains(&keyword)
     }
 
     /// Whether the schema has a `$ref`, beside which all other keywords are ignored.
     pub(super) fn is_only_reference(self, schema: &Json) -> bool {
-        self.0 < Some(Draft::Draft201909) && schema.get("$ref").is_some()
+        self.named < Some(Draft::Draft201909)
+            && self.references().iter().any(|keyword| schema.get(keyword).is_some())
     }
 
     /// The id of a schema, if it counts by the specification.
@@ -39,7 +67,7 @@ impl Dialect {
         if self.is_only_reference(schema) {
             return None;
         }
-        schema.text_of(self.0.unwrap_or(Draft::Draft7).id_keyword())
+        schema.text_of(self.named.unwrap_or(Draft::Draft7).id_keyword())
     }
 
     /// A warning if a keyword of this schema does not have the effect that its author expects.
@@ -57,14 +85,20 @@ impl Dialect {
             Some(format!(
                 "\"{keyword}\" beside \"$ref\" is ignored, unless \"$schema\" names draft 2019-09 or later"
             ))
-        } else if self.0.is_none() && !Draft::Draft7.is_known_keyword(keyword) {
+        } else if self.named.is_none() && !Draft::Draft7.is_known_keyword(keyword) {
             Some(format!(
-                "\"{keyword}\" counts here, but clients that assume draft 7 ignore it; name the draft in \"$schema\""
+                "\"{keyword}\" counts here unless a release before 0.11 has stored this schema, but clients that \
+                 assume draft 7 ignore it; name the draft in \"$schema\""
             ))
         } else {
             None
         }
     }
+}
+
+/// Whether `$schema` has the address of a draft without a mistake.
+fn has_exact_draft(schema: &Json) -> bool {
+    schema.text_of("$schema").and_then(boon::Draft::from_url).is_some()
 }
 
 /// Whether a keyword limits the values in the latest draft.

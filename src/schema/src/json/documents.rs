@@ -7,6 +7,7 @@ use super::dialect::Dialect;
 use super::value::Json;
 use crate::invalid;
 use crate::parsed::Referenced;
+use crate::revision::Revision;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use referencing::{meta, uri};
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -82,6 +83,8 @@ pub(super) enum Target<'a> {
 /// The index of a schema and of all that it uses.
 #[derive(Default)]
 pub(super) struct Documents<'a> {
+    /// The dialect of a document without `$schema`.
+    dialect: Dialect,
     resources: Vec<Resource<'a>>,
     /// The innermost resource around each object.
     owners: HashMap<*const Json, ResourceId>,
@@ -94,8 +97,12 @@ pub(super) struct Documents<'a> {
 }
 
 impl<'a> Documents<'a> {
-    pub(super) fn new(root: &'a Json, others: &'a [(Referenced<'a>, Json)]) -> Result<Self, ApiError> {
-        let mut documents = Documents::default();
+    pub(super) fn new(
+        root: &'a Json,
+        others: &'a [(Referenced<'a>, Json)],
+        revision: Revision,
+    ) -> Result<Self, ApiError> {
+        let mut documents = Documents { dialect: Dialect::around(root, revision), ..Documents::default() };
         documents.add_document(root)?;
         let ids =
             others.iter().map(|(_, other)| documents.add_document(other)).collect::<Result<Vec<_>, _>>()?;
@@ -157,7 +164,7 @@ impl<'a> Documents<'a> {
 
     /// Notes the id, the anchors and the references of a schema, and returns its resource.
     fn add_schema(&mut self, schema: &'a Json, outer: Option<ResourceId>) -> ResourceId {
-        let dialect = outer.map(|outer| self.resources[outer].dialect).unwrap_or_default().of_inner(schema);
+        let dialect = outer.map_or(self.dialect, |outer| self.resources[outer].dialect).of_inner(schema);
         let id = dialect.id_of(schema).or(schema.text_of("$id")).or(schema.text_of("id"));
         let (address, anchor) = split(id.unwrap_or_default());
         let resource = match outer {

@@ -21,6 +21,7 @@ pub(crate) use data::Codec;
 pub(crate) use graph::Types;
 
 use crate::parsed::{Forms, Referenced};
+use crate::revision::Revision;
 use crate::{invalid, json_text};
 use build::Findings;
 use documents::Documents;
@@ -31,13 +32,14 @@ use value::Json;
 
 /// The addresses of the other documents that a schema uses.
 pub(crate) fn imports(text: &str) -> Result<BTreeSet<String>, ApiError> {
-    Ok(Documents::new(&read(text)?, &[])?.unknown_addresses())
+    Ok(Documents::new(&read(text)?, &[], Revision::Current)?.unknown_addresses())
 }
 
 pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Types, Forms), ApiError> {
     let (rounded, exact) = json_text::parse(text)?;
     let schema = Json::of_schema(&exact).map_err(invalid)?;
-    let (types, Findings { broken_rule, warnings }) = graph_of(&schema, text.len(), referenced)?;
+    let (types, Findings { broken_rule, warnings }) =
+        graph_of(&schema, text.len(), referenced, Revision::Current)?;
     let normal = with_all_digits(&json_text::sorted(rounded).to_string(), &schema);
     let stored = exact.clone();
     Ok((types, Forms { stored, exact, normal, inlined: None, is_generated: false, broken_rule, warnings }))
@@ -52,11 +54,12 @@ fn graph_of(
     schema: &Json,
     bytes: usize,
     referenced: &[Referenced<'_>],
+    revision: Revision,
 ) -> Result<(Types, Findings), ApiError> {
     let others = referenced.iter().map(|one| Ok((*one, read(one.text)?)));
     let others = others.collect::<Result<Vec<_>, ApiError>>()?;
     let bytes = bytes + referenced.iter().map(|one| one.text.len()).sum::<usize>();
-    build::build(schema, &Documents::new(schema, &others)?, bytes)
+    build::build(schema, &Documents::new(schema, &others, revision)?, bytes, revision)
 }
 
 /// Restores the numbers that were rounded in the sorted text of a schema.

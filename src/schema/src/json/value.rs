@@ -1,7 +1,7 @@
 //! [`Json`]: a value with exact numbers. `serde_json` checks the syntax, but its own values round numbers.
 
 use super::number::Decimal;
-use crate::data::{Fault, MAX_DEPTH};
+use crate::data::Fault;
 use crate::json_text::tokens;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -9,6 +9,8 @@ use std::fmt;
 
 /// The bytes of a text or a number that are compared in one step.
 pub(super) const BYTES_OF_STEP: usize = 128;
+/// The most levels of a record, as in `serde_json`.
+const MAX_DEPTH: usize = 127;
 
 /// Two values are equal if JSON Schema says so: `1.0` is `1`, and the order of fields does not count.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -156,7 +158,7 @@ impl<'a, I: Iterator<Item = &'a str>> Reader<I> {
 
     fn value(&mut self, token: &str, depth: usize) -> Result<Json, Fault> {
         if self.is_record && depth > MAX_DEPTH {
-            return Err(Fault::too_deep());
+            return Err(Fault::new(format!("it has more than {MAX_DEPTH} levels")));
         }
         match token {
             "null" => Ok(Json::Null),

@@ -4,7 +4,8 @@ use super::rounding::rounded_json;
 use super::{LATEST, Registry, Rights, VersionKey};
 use crate::compare::Budget;
 use crate::parsed::{Parsed, Referenced};
-use crate::{MAX_SCHEMA_BYTES, invalid, json_text};
+use crate::revision::Revision;
+use crate::{MAX_SCHEMA_BYTES, avro, invalid, json_text};
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use prost::Message;
@@ -41,8 +42,8 @@ pub(super) struct Candidate {
     pub(super) parsed: Parsed,
     pub(super) fingerprint: Bytes,
     pub(super) normal_fingerprint: Bytes,
-    /// The schema as releases up to 0.10 have stored it, if they have rounded one of its numbers.
-    rounded: Option<Box<Candidate>>,
+    /// The schema as releases up to 0.10 have stored it, if they have rounded a number or shortened a name.
+    earlier: Option<Box<Candidate>>,
 }
 
 impl Candidate {
@@ -52,7 +53,7 @@ impl Candidate {
             None => fingerprint(&schema, &parsed.forms.normal, in_order(&schema.references)),
         };
         let fingerprint = fingerprint(&schema, &parsed.forms.exact, schema.references.clone());
-        Candidate { schema, parsed, fingerprint, normal_fingerprint, rounded: None }
+        Candidate { schema, parsed, fingerprint, normal_fingerprint, earlier: None }
     }
 
     /// Changes the text and the order of the references to the normal form.
@@ -61,8 +62,8 @@ impl Candidate {
         self.parsed.forms.stored.clone_from(&self.parsed.forms.normal);
         self.fingerprint =
             fingerprint(&self.schema, &self.parsed.forms.normal, self.schema.references.clone());
-        if let Some(rounded) = &mut self.rounded {
-            rounded.normalize();
+        if let Some(earlier) = &mut self.earlier {
+            earlier.normalize();
         }
     }
 
@@ -72,9 +73,12 @@ impl Candidate {
         let is_text = stored.fingerprint == identity.fingerprint
             || (by_normal_form && stored.normal_fingerprint == identity.normal_fingerprint);
         let fits = |own: &String, other: &String| {
-            own.is_empty() || own == other || rounded_json(own).as_ref() == Some(other)
+            own.is_empty()
+                || own == other
+                || (may_be_inexact(stored) && rounded_json(own).as_ref() == Some(other))
         };
         is_text
+            && self.may_match(stored, identity)
             && stored.schema.as_ref().is_some_and(|other| {
                 fits(&self.schema.metadata, &other.metadata) && fits(&self.schema.rule_set, &other.rule_set)
             })
@@ -82,14 +86,12 @@ impl Candidate {
 
     /// The forms under whose hashes it can be stored, the exact one first.
     pub(super) fn identities(&self) -> impl Iterator<Item = &Candidate> {
-        std::iter::once(self).chain(self.rounded.as_deref())
+        std::iter::once(self).chain(self.earlier.as_deref())
     }
 
-    /// A warning if this stored schema was found only by its rounded numbers.
-    pub(super) fn rounding_warning(&self, found: &StoredSchema) -> Option<String> {
-        let warning = "the registered schema differs in the last digits of a number, which earlier releases have \
-                       rounded; for a version with the exact number, also change a description";
-        (self.rounded.is_some() && !self.is(found, self, true)).then(|| warning.to_owned())
+    /// Whether this one of its [`identities`](Self::identities) counts for a stored schema.
+    pub(super) fn may_match(&self, stored: &StoredSchema, identity: &Candidate) -> bool {
+        std::ptr::eq(self, identity) || may_be_inexact(stored)
     }
 
     /// The form to store with this text.
@@ -101,6 +103,7 @@ impl Candidate {
             fingerprint: self.fingerprint.clone(),
             normal_fingerprint: self.normal_fingerprint.clone(),
             is_imported: false,
+            revision: Revision::Current as u32,
         }
     }
 }
@@ -114,7 +117,14 @@ pub(super) fn stored_as_text(schema: v1::Schema) -> StoredSchema {
         normal_fingerprint: fingerprint.clone(),
         fingerprint,
         is_imported: true,
+        revision: Revision::Current as u32,
     }
+}
+
+/// Whether a schema may differ from the one that its client has sent. Other registries round Avro's numbers too.
+fn may_be_inexact(stored: &StoredSchema) -> bool {
+    let is_avro = stored.schema.as_ref().is_some_and(|schema| schema.format() == v1::SchemaFormat::Avro);
+    Revision::of(stored) == Revision::First || (stored.is_imported && is_avro)
 }
 
 fn guid_of(schema: &v1::Schema) -> String {
@@ -204,32 +214,68 @@ impl Registry {
     pub(super) fn parse_candidate(&self, schema: v1::Schema) -> Result<Candidate, ApiError> {
         let parsed = self.parse(&schema, &mut Budget::default())?;
         let exact = Candidate::new(schema, parsed);
-        Ok(Candidate { rounded: self.rounded(&exact).map(Box::new), ..exact })
+        let earlier = match exact.schema.format() {
+            v1::SchemaFormat::Protobuf => None,
+            v1::SchemaFormat::Json => self.earlier_json(&exact),
+            _ => self.earlier_avro(&exact),
+        };
+        let earlier = earlier.map(|parsed| Box::new(Candidate::new(exact.schema.clone(), parsed)));
+        Ok(Candidate { earlier, ..exact })
     }
 
-    /// Computes [`Candidate::rounded`].
-    fn rounded(&self, exact: &Candidate) -> Option<Candidate> {
-        let schema = &exact.schema;
-        let (mut used, _) = self.used_by(schema).ok()?;
-        let others = match schema.format() {
-            v1::SchemaFormat::Protobuf => return None,
-            v1::SchemaFormat::Json => Vec::new(),
-            // The normal form has the texts of the references in it.
-            _ => Vec::from_iter(used.iter().map(|other| rounded_json(other.text))),
-        };
-        let text = rounded_json(&schema.text);
-        if text.is_none() && others.iter().all(Option::is_none) {
+    /// Parses [`Candidate::earlier`] for JSON Schema. Only its normal form was rounded.
+    fn earlier_json(&self, exact: &Candidate) -> Option<Parsed> {
+        let text = rounded_json(&exact.schema.text)?;
+        let (used, _) = self.used_by(&exact.schema).ok()?;
+        let mut parsed = Parsed::new(v1::SchemaFormat::Json, &text, &used).ok()?;
+        parsed.forms.exact.clone_from(&exact.parsed.forms.exact);
+        Some(parsed)
+    }
+
+    /// Parses [`Candidate::earlier`] for Avro. Its normal form has the texts of the references in it.
+    fn earlier_avro(&self, exact: &Candidate) -> Option<Parsed> {
+        let (mut used, _) = self.used_by(&exact.schema).ok()?;
+        let others = Vec::from_iter(used.iter().map(|other| rounded_json(other.text)));
+        let text = rounded_json(&exact.schema.text);
+        let forms = &exact.parsed.forms;
+        let may_be_shortened =
+            forms.inlined.iter().chain([&forms.exact]).any(|form| avro::may_have_ambiguous_name(form));
+        if text.is_none() && others.iter().all(Option::is_none) && !may_be_shortened {
             return None;
         }
         for (other, rounded) in used.iter_mut().zip(&others) {
             other.text = rounded.as_deref().unwrap_or(other.text);
         }
-        let mut parsed = Parsed::new(schema.format(), text.as_ref().unwrap_or(&schema.text), &used).ok()?;
-        if schema.format() == v1::SchemaFormat::Json {
-            // Only its normal form was rounded.
-            parsed.forms.exact.clone_from(&exact.parsed.forms.exact);
+        Parsed::of_earlier_avro(text.as_ref().unwrap_or(&exact.schema.text), &used).ok()
+    }
+
+    /// A warning if the schema with this id was found for a candidate, although its meaning differs.
+    pub(super) fn inexact_match_warning(&self, candidate: &Candidate, id: i32) -> Option<String> {
+        let found = self.schemas.get(&id).filter(|stored| may_be_inexact(stored))?.schema.as_ref()?;
+        let sent = &candidate.schema;
+        let differs = |own: &str, other: &str| !own.is_empty() && own != other;
+        let is_inexact = differs(&sent.metadata, &found.metadata)
+            || differs(&sent.rule_set, &found.rule_set)
+            || self.has_other_normal_form(candidate, found);
+        is_inexact.then(|| {
+            format!(
+                "the registered schema with id {id} differs in the last digits of a number, or in the namespace \
+                 of a type, which an earlier release or another registry has dropped; to register the exact \
+                 schema, also change a description"
+            )
+        })
+    }
+
+    /// Parses a found schema again, because its stored hashes can be those of rounded numbers.
+    fn has_other_normal_form(&self, candidate: &Candidate, found: &v1::Schema) -> bool {
+        let is_identical =
+            found.text == candidate.parsed.text() && found.references == candidate.schema.references;
+        if is_identical || found.format() == v1::SchemaFormat::Protobuf {
+            return false;
         }
-        Some(Candidate::new(schema.clone(), parsed))
+        self.parse(found, &mut Budget::default()).is_ok_and(|parsed| {
+            Candidate::new(found.clone(), parsed).normal_fingerprint != candidate.normal_fingerprint
+        })
     }
 
     /// Parses a schema with all that it uses.

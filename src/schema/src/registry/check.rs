@@ -34,7 +34,11 @@ impl Registry {
             Some((_, found)) => Vec::from_iter(found.map(|(key, version)| (key.1, version.id))),
         };
         let candidate = self.candidate(request.schema.as_ref(), rights)?;
-        self.review(subject, &candidate, versions, rights)
+        let mut response = self.review(subject, &candidate, versions, rights)?;
+        if let Some((_, found)) = self.find(subject, &candidate, false, |_| true) {
+            response.warnings.extend(self.inexact_match_warning(&candidate, found.id));
+        }
+        Ok(response)
     }
 
     /// Registers the imports of a check in a copy of this state, and checks the schema there.
@@ -57,7 +61,8 @@ impl Registry {
             Some(schema)
         };
         for v1::SchemaImport { subject, schema } in &request.imports {
-            let (name, schema) = (subject.as_str(), with_numbers(schema, &numbers));
+            let name = subject.as_str();
+            let schema = with_numbers(schema, &numbers);
             let import = v1::RegisterSchemaRequest { subject: subject.clone(), schema, ..Default::default() };
             let Change { records, answer } = match copy.register(&import, &AsReader(rights)) {
                 Err(error) if error.code == ErrorCode::IncompatibleSchema => {
@@ -73,7 +78,8 @@ impl Registry {
             warnings.truncate(MAX_PROBLEMS);
             numbers.insert(name, answer.version.unwrap_or_default().version);
         }
-        let (subject, schema) = (request.subject.clone(), with_numbers(&request.schema, &numbers));
+        let subject = request.subject.clone();
+        let schema = with_numbers(&request.schema, &numbers);
         let alone = v1::CheckSchemaRequest { subject, schema, version: request.version, imports: Vec::new() };
         let mut response = copy.check(&alone, rights)?;
         response.warnings.extend(warnings);

@@ -115,9 +115,15 @@ impl Registry {
             self.check_read(subject, None, rights)?;
             return Err(unknown_subject(subject));
         }
+        let mut warning = None;
         let found = self.prepare(request.schema.as_ref(), rights).and_then(|schema| {
             match self.parse_candidate(schema.clone()) {
-                Ok(candidate) => Ok(self.find(subject, &candidate, request.include_deleted, |_| true)),
+                Ok(candidate) => {
+                    let found = self.find(subject, &candidate, request.include_deleted, |_| true);
+                    warning =
+                        found.and_then(|(_, version)| self.inexact_match_warning(&candidate, version.id));
+                    Ok(found)
+                }
                 Err(error) => {
                     self.find_text(subject, &schema, request.include_deleted).map(Some).ok_or(error)
                 }
@@ -131,7 +137,7 @@ impl Registry {
             found.ok_or_else(|| ApiError::new(ErrorCode::UnknownSchema, message).with_field("schema"))?;
         let mut version = self.describe(key, version, true)?;
         self.convert(&mut version.schema, request.as_descriptor)?;
-        Ok(v1::FindSchemaResponse { version: Some(version) })
+        Ok(v1::FindSchemaResponse { version: Some(version), warnings: Vec::from_iter(warning) })
     }
 
     /// The latest version with exactly this text and these references. A schema that cannot be parsed has no

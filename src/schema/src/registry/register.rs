@@ -59,7 +59,7 @@ impl Registry {
         if let Some((key, version)) = found.filter(is_meant) {
             self.check_read(subject, Some(key), rights)?;
             let mut change = self.unchanged(key, version)?;
-            change.answer.warnings.extend(candidate.rounding_warning(self.stored(version.id)?));
+            change.answer.warnings.extend(self.inexact_match_warning(&candidate, version.id));
             return Ok(change);
         }
         rights.check(Operation::Write, subject)?;
@@ -147,11 +147,13 @@ impl Registry {
             |id: &i32| candidate.schema.references.is_empty() || self.versions_with(*id).next().is_some();
         let known = candidate.identities().find_map(|identity| {
             let hashed = StoredSchema { fingerprint: identity.fingerprint.clone(), ..stored.clone() };
-            self.ids_of_fingerprint(&identity.fingerprint)
-                .filter(has_same_references)
-                .find(|id| self.schemas.get(id).is_some_and(|other| is_same(other, &hashed)))
+            self.ids_of_fingerprint(&identity.fingerprint).filter(has_same_references).find(|id| {
+                self.schemas
+                    .get(id)
+                    .is_some_and(|other| candidate.may_match(other, identity) && is_same(other, &hashed))
+            })
         });
-        warnings.extend(known.and_then(|id| candidate.rounding_warning(self.schemas.get(&id)?)));
+        warnings.extend(known.and_then(|id| self.inexact_match_warning(&candidate, id)));
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),
             false => self.highest_id,

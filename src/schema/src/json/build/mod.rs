@@ -13,6 +13,7 @@ use super::pattern::{Pattern, Room};
 use super::units::unit_of;
 use super::value::Json;
 use crate::compare::MAX_PROBLEMS;
+use crate::revision::Revision;
 use crate::{invalid, shortened};
 use scopes::{ScopeId, Scopes};
 use std::collections::HashMap;
@@ -48,10 +49,12 @@ pub(super) fn build<'a>(
     root: &'a Json,
     documents: &'a Documents<'a>,
     bytes: usize,
+    revision: Revision,
 ) -> Result<(Types, Findings), ApiError> {
     let nodes = vec![Node::Plain(Box::default()), Node::Either(Vec::new(), Choice::AnyOf)];
     let mut builder = Builder {
         documents,
+        revision,
         types: Types { nodes, ..Types::default() },
         findings: Findings::default(),
         ids: HashMap::new(),
@@ -103,6 +106,7 @@ impl<'a> Schema<'a> {
 
 struct Builder<'a> {
     documents: &'a Documents<'a>,
+    revision: Revision,
     types: Types,
     findings: Findings,
     ids: HashMap<(*const Json, ScopeId), Id>,

@@ -6,6 +6,7 @@ use crate::json::graph::{ARRAY, Id, Kinds, LIMITS, Limit, NUMBER, Node, OBJECT, 
 use crate::json::number::Decimal;
 use crate::json::pattern::Pattern;
 use crate::json::value::Json;
+use crate::revision::Revision;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_proto::ApiError;
@@ -90,8 +91,10 @@ impl<'a> Builder<'a> {
     }
 
     fn pattern(&mut self, text: &'a str) -> Arc<Pattern> {
-        let pattern =
-            self.patterns.entry(text).or_insert_with(|| Arc::new(Pattern::new(text, &mut self.room)));
+        let pattern = self.patterns.entry(text).or_insert_with(|| match self.revision {
+            Revision::First => Arc::new(Pattern::of_earlier_release(text, &mut self.room)),
+            Revision::Current => Arc::new(Pattern::new(text, &mut self.room)),
+        });
         if let Some(problem) = pattern.problem() {
             self.findings.refuse(invalid(problem));
         } else if let Some(warning) = pattern.warning() {

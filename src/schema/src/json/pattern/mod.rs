@@ -8,6 +8,7 @@ mod classes;
 mod expression;
 mod parse;
 mod program;
+mod rust_syntax;
 
 use crate::data::{Fault, Steps};
 use crate::shortened;
@@ -29,6 +30,15 @@ const MOVES_OF_STEP: usize = 4;
 const AUTOMATON_BYTES: [usize; 5] = [4 << 10, 16 << 10, 64 << 10, 512 << 10, 4 << 20];
 /// The memory that a byte of a pattern counts for if our parser has not counted its classes.
 const BYTES_OF_UNPARSED_BYTE: usize = 8 << 10;
+/// The classes of ECMA-262 in the syntax of the crate `regex`.
+const STORED_CLASSES: [(&str, &str); 6] = [
+    (r"\d", "[0-9]"),
+    (r"\D", "[^0-9]"),
+    (r"\w", "[[:word:]]"),
+    (r"\W", "[^[:word:]]"),
+    (r"\s", r"[\t-\r\pZ\uFEFF]"),
+    (r"\S", r"[^\t-\r\pZ\uFEFF]"),
+];
 
 /// Why a text is no pattern.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +74,8 @@ pub(super) struct Pattern {
 enum Matcher {
     /// With the same in the syntax of the crate `regex`, if that has all that the pattern needs.
     Valid(Program, Option<String>),
+    /// A valid pattern that a release up to 0.10 has stored. Its automaton takes the long texts that passed there.
+    Stored(Program, Automaton),
     /// Releases up to 0.10 have stored patterns in the syntax of that crate. These still have their automaton.
     Invalid(Invalid, Option<Automaton>),
 }
@@ -78,6 +90,32 @@ impl Pattern {
             Err(why) => (Matcher::Invalid(why, Automaton::of_stored(text, room)), None),
         };
         Pattern { text: text.to_owned(), matcher, escaped_letter }
+    }
+
+    /// A pattern that a release up to 0.10 has stored. Syntax that ECMA-262 lacks keeps the meaning that it had there.
+    pub(super) fn of_earlier_release(text: &str, room: &mut Room) -> Pattern {
+        let pattern = Pattern::new(text, room);
+        let has_rust_syntax = rust_syntax::is_in(text);
+        let matcher = match pattern.matcher {
+            Matcher::Valid(program, regular) => {
+                let source = match &regular {
+                    Some(regular) if !has_rust_syntax => regular.clone(),
+                    _ => with_stored_classes(text),
+                };
+                // The other half of the room is for the patterns themselves.
+                match Automaton::new(&source, |bytes| room.used() < MAX_BYTES / 2 && room.take(bytes).is_ok())
+                {
+                    Some(automaton) if has_rust_syntax => {
+                        Matcher::Invalid(Invalid("it has the syntax of Rust"), Some(automaton.at_flat_cost()))
+                    }
+                    Some(automaton) => Matcher::Stored(program, automaton.at_flat_cost()),
+                    None => Matcher::Valid(program, regular),
+                }
+            }
+            Matcher::Invalid(why, automaton) => Matcher::Invalid(why, automaton.map(Automaton::at_flat_cost)),
+            stored @ Matcher::Stored(..) => stored,
+        };
+        Pattern { matcher, ..pattern }
     }
 
     /// Whether a text is a pattern.
@@ -102,6 +140,9 @@ impl Pattern {
             Matcher::Valid(program, Some(regular)) => run(program, text, FEW_MOVES, steps)
                 .or_else(|| scan(regular, text, steps))
                 .or_else(|| run(program, text, MAX_MOVES, steps)),
+            Matcher::Stored(program, automaton) => {
+                run(program, text, FEW_MOVES, steps).or_else(|| automaton.is_match(text, steps))
+            }
             Matcher::Invalid(_, Some(automaton)) => automaton.is_match(text, steps),
             Matcher::Invalid(_, None) => return Err(Fault::new(self.problem().unwrap_or_default())),
         };
@@ -130,8 +171,8 @@ fn scan(regular: &str, text: &str, steps: &mut Steps) -> Option<bool> {
 #[derive(Debug)]
 struct Automaton {
     regex: Regex,
-    /// One of the [`AUTOMATON_BYTES`].
-    bytes: usize,
+    /// The steps for each byte of a text.
+    steps_of_byte: usize,
 }
 
 impl Automaton {
@@ -139,7 +180,7 @@ impl Automaton {
     fn new(regular: &str, mut may_take: impl FnMut(usize) -> bool) -> Option<Automaton> {
         for bytes in AUTOMATON_BYTES.into_iter().take_while(|bytes| may_take(*bytes)) {
             match RegexBuilder::new(regular).size_limit(bytes).build() {
-                Ok(regex) => return Some(Automaton { regex, bytes }),
+                Ok(regex) => return Some(Automaton { regex, steps_of_byte: bytes >> 10 }),
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 Err(_) => break,
             }
@@ -148,17 +189,27 @@ impl Automaton {
     }
 
     fn of_stored(pattern: &str, room: &mut Room) -> Option<Automaton> {
-        // In JSON Schema, these classes have only ASCII.
-        let parts =
-            pattern.split(r"\\").map(|part| part.replace(r"\w", "[[:word:]]").replace(r"\d", "[0-9]"));
-        let regular = Vec::from_iter(parts).join(r"\\");
+        let regular = with_stored_classes(pattern);
         Automaton::new(&regular, |bytes| room.take(bytes + pattern.len() * BYTES_OF_UNPARSED_BYTE).is_ok())
     }
 
+    /// Releases up to 0.10 did not count the size of an automaton in its steps.
+    fn at_flat_cost(self) -> Automaton {
+        Automaton { steps_of_byte: 1, ..self }
+    }
+
     fn is_match(&self, text: &str, steps: &mut Steps) -> Option<bool> {
-        steps.spend((1 + text.len()).saturating_mul(self.bytes >> 10)).ok()?;
+        steps.spend((1 + text.len()).saturating_mul(self.steps_of_byte)).ok()?;
         Some(self.regex.is_match(text))
     }
+}
+
+/// A pattern in the syntax of the crate `regex`, with the [`STORED_CLASSES`].
+fn with_stored_classes(pattern: &str) -> String {
+    let parts = pattern.split(r"\\").map(|part| {
+        STORED_CLASSES.iter().fold(part.to_owned(), |part, (escape, class)| part.replace(escape, class))
+    });
+    Vec::from_iter(parts).join(r"\\")
 }
 
 impl PartialEq for Pattern {

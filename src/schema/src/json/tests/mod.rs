@@ -2,10 +2,12 @@
 
 mod changes;
 mod references;
+mod revisions;
 mod values;
 
 use super::Codec;
 use crate::data::{Formats, Steps};
+use crate::revision::Revision;
 use crate::{Parsed, Referenced};
 use thalweg_proto::v1::SchemaFormat;
 
@@ -20,7 +22,7 @@ fn parsed(schema: &str) -> Parsed {
 }
 
 fn verdict(schema: &str, referenced: &[Referenced<'_>], formats: Formats, value: &str) -> Result<(), String> {
-    let codec = Codec::of(&quoted(schema), referenced).unwrap();
+    let codec = Codec::of(&quoted(schema), referenced, Revision::Current).unwrap();
     codec
         .check(quoted(value).as_bytes(), formats, &mut Steps::at_most(500_000))
         .map_err(|fault| fault.to_string())
