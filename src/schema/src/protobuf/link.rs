@@ -29,6 +29,7 @@ pub(super) fn link(text: &str, referenced: &[Referenced<'_>]) -> Result<Linked, 
     };
     let mut source = Source::parse(OWN_NAME, text)?;
     let visible = linker.add_imports(OWN_NAME, &mut source)?;
+    source.check_options(&linker.pool, &visible)?;
     let without_file = linker.pool.clone();
     // Confluent's registry does not resolve options, and a current `protoc` knows more of them than the library.
     let option_error = match source.add_to(&mut linker.pool, &visible) {
@@ -80,6 +81,7 @@ impl Linker<'_> {
         let mut source = Source::parse(path, text)?;
         source.drop_annotations();
         let visible = self.add_imports(path, &mut source)?;
+        source.check_options(&self.pool, &visible)?;
         source.add_to(&mut self.pool, &visible)
     }
 

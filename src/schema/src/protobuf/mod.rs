@@ -7,6 +7,7 @@ mod known_files;
 mod limits;
 mod link;
 mod names;
+mod options;
 mod print;
 mod source;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! [`Source`]: one file after parsing, before its names and options are resolved.
 
 use super::declarations::{self, for_each, list_of, text_of};
+use super::options::{UsedOptions, check_readable};
 use super::{OWN_NAME, limits, names, text};
 use crate::invalid;
 use base64::Engine;
@@ -115,12 +116,32 @@ impl Source {
         has_dropped
     }
 
+    /// Checks that the library can resolve the file's options. Call it before [`add_to`](Self::add_to).
+    pub(super) fn check_options(&self, pool: &DescriptorPool, visible: &[String]) -> Result<(), ApiError> {
+        let mut file = self.file.clone();
+        let used = UsedOptions::take_from(&mut file);
+        if used.is_empty() {
+            return Ok(());
+        }
+        let mut declares_options = text_of(&file, "package").as_deref() == Some("google.protobuf");
+        for_each(&mut file, |scope| declares_options |= scope.has_field_by_name("extension"));
+        let mut declared = pool.clone();
+        if declares_options {
+            Source { file, lines: self.lines.clone(), imports: Vec::new() }.add_to(&mut declared, visible)?;
+        }
+        used.check(&declared)
+    }
+
     /// Resolves the file's names among the `visible` files of the pool. After an error, the pool must not be used.
     pub(super) fn add_to(&self, pool: &mut DescriptorPool, visible: &[String]) -> Result<(), ApiError> {
         let imports = FileDescriptorProto { dependency: visible.to_vec(), ..Default::default() };
         // Messages in a row are merged.
         let encoded = [&self.file.encode_to_vec()[..], &imports.encode_to_vec(), &self.lines].concat();
-        pool.decode_file_descriptor_proto(&encoded[..]).map_err(with_line)
+        pool.decode_file_descriptor_proto(&encoded[..]).map_err(with_line)?;
+        match pool.get_file_by_name(&text_of(&self.file, "name").unwrap_or_default()) {
+            Some(file) if pool.all_extensions().len() > 0 => check_readable(&file),
+            _ => Ok(()),
+        }
     }
 }
 

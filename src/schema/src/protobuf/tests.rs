@@ -137,3 +137,64 @@ fn files_with_only_a_public_import_are_compared_by_its_messages() {
         .map(|text| parse_with("import public 'a';", &[("a", text)]).unwrap().0);
     assert!(!compare(&new, &old, &mut Budget::default()).unwrap().is_empty());
 }
+
+/// A file that declares these extensions of a message of options.
+fn extending(options: &str, fields: &str) -> String {
+    format!("import 'google/protobuf/descriptor.proto'; extend google.protobuf.{options} {{ {fields} }}")
+}
+
+#[test]
+fn a_used_option_with_the_number_of_another_type_is_refused() {
+    for (options, usage) in [
+        ("FileOptions", "option (b) = 'x';"),
+        ("FieldOptions", "message M { optional int32 f = 1 [(.p.b) = 'x']; }"),
+        ("EnumValueOptions", "enum E { option allow_alias = true; A = 0; B = 0 [(p.b) = 'x']; }"),
+    ] {
+        let first = extending(options, "optional int32 a = 1000;");
+        let later = "package p;".to_owned() + &extending(options, "optional string b = 1000;");
+        for start in
+            [later.replace('{', "{ optional int32 a = 1000;"), "package p; import 'a'; import 'b';".into()]
+        {
+            let files = [("a", first.as_str()), ("b", later.as_str())];
+            assert!(parse_with(&start, &files).is_ok());
+            let error = parse_with(&(start + usage), &files).unwrap_err();
+            assert!(error.contains("'p.b' have different types, but the same number 1000"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn other_options_that_the_library_cannot_hold_are_refused() {
+    let start = extending("FileOptions", "optional M m = 1000;");
+    for (text, why) in [
+        (
+            format!(
+                "{start} option (m) = {{ [b]: 1 }}; message M {{ extensions 1; }}
+                extend M {{ optional int32 a = 1; repeated int32 b = 1; }}"
+            ),
+            "same number 1 in M",
+        ),
+        (
+            format!(
+                "{start} option (m) = {{ e {{}} }};
+                message M {{ repeated E e = 1; message E {{ option map_entry = true; }} }}"
+            ),
+            "'M.E' has the option map_entry",
+        ),
+        (
+            "package google.protobuf; option a = 1; message FileOptions { optional int32 a = 1; }".into(),
+            "java_package",
+        ),
+    ] {
+        let error = parse_with(&text, &[]).unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn options_can_share_a_number_if_the_library_can_hold_them() {
+    let start = extending("FileOptions", "optional A a = 1000; optional B b = 1000; optional bool c = 1000;")
+        + "message A { optional int32 f = 1; } message B { optional string f = 1; }";
+    assert_eq!(parse(&format!("{start} option (a).f = 1;")).1.warnings, [""; 0]);
+    assert!(parse(&format!("{start} option (b).f = 'x';")).1.warnings[0].contains("the same number"));
+}
