@@ -33,6 +33,8 @@ function shown({ record, decoded }: Row, part: Part, most: number, style?: Style
 function problemOf({ decoded }: Row): string {
   const { key, value } = decoded ?? {};
   if (value?.problem && value.schemaId !== undefined) return `Not decoded: ${value.problem}`;
+  const ambiguous = [value, key].find((part) => part?.message.includes(" or "));
+  if (ambiguous) return `It can be ${ambiguous.message}, and is shown as the first`;
   return key?.problem && key.format ? `Key not decoded: ${key.problem}` : "";
 }
 

@@ -120,7 +120,9 @@ async fn encode_part(
             });
         }
     }
-    let call = move |request| {
+    let call = move |mut request: v1::EncodeValuesRequest| {
+        // Without origins, a broker refuses a value that looks like a decoded record.
+        request.origins.resize_with(request.json.len(), Default::default);
         let mut client = schemas(&upstream);
         async move { Ok::<_, HttpError>(client.encode_values(request).await?.into_inner()) }
     };

@@ -3,13 +3,13 @@
 use std::cmp::Ordering;
 use std::str::FromStr;
 
-/// The `f32` or `f64` that is nearest to a number. `None` if the number would become zero or infinite, or if a whole
-/// number without an exponent would change.
-pub fn nearest_float<F: FromStr + ToString + Into<f64> + Copy>(text: &str) -> Option<F> {
+/// The `f32` or `f64` that is nearest to a number. `None` if it would be infinite, or if the number cannot have come from
+/// an `f64`: it is too small, or a whole number with too many digits, such as an id.
+pub fn nearest_float<F: FromStr + Into<f64> + Copy>(text: &str) -> Option<F> {
     let given = Exact::parse(text)?;
     let nearest: F = text.parse().ok()?;
-    let wide: f64 = nearest.into();
-    if wide.is_infinite() || (wide == 0.0 && !given.digits.is_empty()) {
+    let wide: f64 = text.parse().ok()?;
+    if f64::is_infinite(nearest.into()) || (wide == 0.0 && !given.digits.is_empty()) {
         return None;
     }
     if text.contains(['e', 'E']) || given.point < given.digits.len() as i64 {
@@ -17,8 +17,7 @@ pub fn nearest_float<F: FromStr + ToString + Into<f64> + Copy>(text: &str) -> Op
     }
     // Programs print a large number with as few digits as identify it, or with all.
     let is_given = |printed: String| Exact::parse(&printed).as_ref() == Some(&given);
-    let is_kept =
-        is_given(nearest.to_string()) || is_given(wide.to_string()) || is_given(format!("{wide:.0}"));
+    let is_kept = is_given(wide.to_string()) || is_given(format!("{wide:.0}"));
     is_kept.then_some(nearest)
 }
 

@@ -4,6 +4,18 @@ use serde_json::{Value, json};
 use thalweg_core::batch::RecordView;
 use thalweg_proto::v1::{DecodedRecord, DelayedRecord, TopicDelays};
 
+/// Separates the names in `DecodedData.message` if the data can be either of two Protobuf messages.
+pub const BETWEEN_MESSAGES: &str = " or ";
+
+/// Says that a record may have been decoded as the wrong message. `parts` says whether the key and the value count.
+pub fn ambiguity_in(decoded: &DecodedRecord, parts: [bool; 2]) -> Option<String> {
+    let named = [("key", &decoded.key), ("value", &decoded.value)];
+    named.into_iter().zip(parts).find_map(|((name, data), counts)| {
+        let (shown, other) = data.as_ref()?.message.split_once(BETWEEN_MESSAGES)?;
+        counts.then(|| format!("its {name} is read as {shown}, but is {other} if its writer does not count maps among nested messages"))
+    })
+}
+
 /// Converts a record to a JSON object.
 pub fn record_json(partition: i32, record: &RecordView<'_>) -> Value {
     let headers = record.headers.iter().map(|header| (header.key, header.value));

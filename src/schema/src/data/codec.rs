@@ -3,7 +3,9 @@
 use super::framing::Framed;
 use super::{Fault, Formats, MAX_DEPTH, Steps, Times};
 use crate::parsed::{Referenced, without_marks};
+use crate::revision::Revision;
 use crate::{avro, json, protobuf};
+use thalweg_json::BETWEEN_MESSAGES;
 use thalweg_proto::{ApiError, v1};
 
 /// A schema that is prepared for data.
@@ -15,14 +17,18 @@ pub(super) enum Codec {
 
 impl Codec {
     /// Parses a schema, with all that it references.
-    pub(super) fn of(schema: &v1::Schema, used: &[Referenced<'_>]) -> Result<Codec, ApiError> {
+    pub(super) fn of(
+        schema: &v1::Schema,
+        used: &[Referenced<'_>],
+        revision: Revision,
+    ) -> Result<Codec, ApiError> {
         let (text, used) = without_marks(&schema.text, used);
         Ok(match schema.format() {
             v1::SchemaFormat::Unspecified | v1::SchemaFormat::Avro => {
                 Codec::Avro(Box::new(avro::Codec::of(text, &used)?))
             }
             v1::SchemaFormat::Protobuf => Codec::Protobuf(Box::new(protobuf::Codec::of(text, &used)?)),
-            v1::SchemaFormat::Json => Codec::Json(Box::new(json::Codec::of(text, &used)?)),
+            v1::SchemaFormat::Json => Codec::Json(Box::new(json::Codec::of(text, &used, revision)?)),
         })
     }
 
@@ -63,7 +69,8 @@ impl Codec {
             Codec::Avro(codec) => Ok((codec.decode(data.payload(), times, steps)?, None)),
             Codec::Protobuf(codec) => {
                 let (message, payload) = message_of(codec, data, steps)?;
-                Ok((codec.decode(message, payload, times, steps)?, Some(message_label(codec, message, data))))
+                let label = message_label(codec, message, data, steps);
+                Ok((codec.decode(message, payload, times, steps)?, Some(label)))
             }
             Codec::Json(_) => Ok((json::Codec::decode(data.payload(), steps)?, None)),
         }
@@ -121,8 +128,14 @@ fn message_of<'d>(
 
 /// The full name of the data's message. If its writer numbers nested messages differently from us, its indexes follow,
 /// as in `Outer.Inner@0.1`. A copy needs them, because that writer's consumers take ours for another message.
-fn message_label(codec: &protobuf::Codec, message: usize, data: &Framed<'_>) -> String {
+/// If the data does not tell the numbering, the label has both names.
+fn message_label(codec: &protobuf::Codec, message: usize, data: &Framed<'_>, steps: &mut Steps) -> String {
     let name = codec.message_name(message);
+    if let Ok((indexes, payload)) = data.message()
+        && let Some(other) = codec.other_message_at(&indexes, payload, steps)
+    {
+        return [name, codec.message_name(other)].join(BETWEEN_MESSAGES);
+    }
     if let Ok((indexes, _)) = data.message()
         && indexes.len() > 1
         && let Ok((_, ours)) = codec.message_named(&format!(".{name}"))

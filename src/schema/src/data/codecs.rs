@@ -3,6 +3,7 @@
 use super::codec::Codec;
 use super::turn::Turn;
 use crate::Registry;
+use crate::revision::Revision;
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -80,7 +81,7 @@ impl Codecs {
         if !turn.admit_schema(bytes) {
             return Err(crate::invalid("the records name too many large schemas"));
         }
-        let codec = Codec::of(schema, &used).map(Arc::new);
+        let codec = Codec::of(schema, &used, Revision::of(stored)).map(Arc::new);
         let bytes = bytes + codec.as_deref().map_or(0, Codec::extra_weight);
         let entry = Entry { schema: Arc::clone(stored), codec: codec.clone(), bytes };
         let removed = self.0.lock().insert(id, entry);
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     fn entry(bytes: usize) -> Entry {
-        let codec = Codec::Json(Box::new(crate::json::Codec::of("{}", &[]).unwrap()));
+        let codec = Codec::Json(Box::new(crate::json::Codec::of("{}", &[], Revision::Current).unwrap()));
         Entry { schema: Arc::default(), codec: Ok(Arc::new(codec)), bytes }
     }
 

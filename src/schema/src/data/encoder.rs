@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
+use thalweg_json::{BETWEEN_MESSAGES, is_export};
 use thalweg_proto::{ApiError, v1};
 
 /// An answer ends with the value that reaches this many bytes.
@@ -64,6 +65,11 @@ impl Encoder<'_> {
         let mut targets = HashMap::new();
         let mut bytes = 0;
         for (index, json) in request.json.iter().enumerate() {
+            if request.origins.is_empty() && is_line_with_origin(json) {
+                let why =
+                    "it is a whole decoded record of a newer version; upgrade the program that writes it";
+                return Err(ApiError::of_record(index, why).with_field("json"));
+            }
             let origin = request.origins.get(index).unwrap_or(&no_origin);
             let target = match targets.entry(origin) {
                 Entry::Occupied(known) => known.into_mut(),
@@ -126,7 +132,7 @@ impl Encoder<'_> {
         // Equal schemas can have several ids.
         ids.sort_by_key(|id| Some(*id) != origin.schema_id);
         let lack = match self.requested_version() {
-            Ok(v1::SchemaVersion { version: 2.., .. }) if guid.is_empty() => {
+            Ok(v1::SchemaVersion { id, .. }) if guid.is_empty() && origin.schema_id != Some(id) => {
                 let why = format!(
                     "it names its schema only by {name}, which in another registry can mean another version of \
                      subject {subject:?}; name the version"
@@ -161,6 +167,9 @@ impl Encoder<'_> {
     ) -> Result<(usize, Vec<usize>), ApiError> {
         let requested = &self.request.message;
         let refusal = |why: &str| ApiError::of_record(index, why).with_field("message");
+        if requested.is_empty() && origin.message.contains(BETWEEN_MESSAGES) {
+            return Err(refusal(&format!("it can be {}; name the message", shortened(&origin.message, 200))));
+        }
         if requested.is_empty() && !origin.message.is_empty() {
             let (name, theirs) = parse_message_label(&origin.message)
                 .ok_or_else(|| refusal("its message indexes are malformed"))?;
@@ -183,6 +192,13 @@ impl Encoder<'_> {
         }
         file.message_named(requested).map_err(|why| ApiError::invalid("message", why))
     }
+}
+
+/// Whether a text is a decoded record with fields that releases up to 0.10 lack. Their `produce` takes it for a value.
+/// A caller that really means it as a value sends an empty origin with it.
+fn is_line_with_origin(json: &[u8]) -> bool {
+    let is_new = |origin: &v1::DataOrigin| !origin.schema_guid.is_empty() || !origin.message.is_empty();
+    is_export(json) && thalweg_json::parse(json).is_ok_and(|line| line.origins.iter().flatten().any(is_new))
 }
 
 fn names_schema(origin: &v1::DataOrigin) -> bool {

@@ -389,7 +389,7 @@ fn deep_records() {
     let avro = Topic::of(Avro, &avro_record(&[("next", json!(["null", "Order"]))]));
     let protobuf = Topic::of(Protobuf, "message M { optional M next = 1; }");
     let json = Topic::of(Json, r##"{"properties": {"next": {"$ref": "#"}}}"##);
-    for (topic, inner, depth) in [(&avro, "null", 50), (&protobuf, "{}", 99), (&json, "{}", 100)] {
+    for (topic, inner, depth) in [(&avro, "null", 50), (&protobuf, "{}", 99), (&json, "{}", 127)] {
         let text = nested(r#"{"next":"#, inner, "}", depth);
         assert_eq!(topic.again(&text), text);
         assert!(topic.encode(&nested(r#"{"next":"#, inner, "}", depth + 1)).is_err());

@@ -55,8 +55,10 @@ mod tests {
     #[test]
     fn work_is_bounded_even_if_the_caller_never_pauses() {
         let mut turn = Turn::default();
-        let done = (0..100).filter(|_| turn.run(0, |steps| steps.spend(Steps::BASE)).is_ok()).count();
-        assert_eq!(done, 17);
+        for round in 0..100 {
+            let result = turn.run(0, |steps| steps.spend(Steps::BASE));
+            assert_eq!(result.is_ok(), round < 17, "round {round}");
+        }
         assert!(turn.is_over());
         assert!(turn.run(0, |steps| steps.spend(10)).is_ok());
     }

@@ -15,7 +15,7 @@ use thalweg_client::{Admin, Chunk, Client};
 use thalweg_core::Offset;
 use thalweg_core::batch::RecordView;
 use thalweg_filter::{Filter, Verdict};
-use thalweg_json::{decoded_line, record_json};
+use thalweg_json::{ambiguity_in, decoded_line, record_json};
 use tokio::task::block_in_place;
 
 /// Size of the output buffer in bytes, which is the size of a pipe. The buffer is flushed earlier if no
@@ -43,8 +43,8 @@ pub struct Printer {
     out: BufWriter<io::Stdout>,
     style: Style,
     filter: Filter,
-    /// The texts of [`Verdict::Open`] that were reported. A filter has only a few.
-    open_conditions: HashSet<String>,
+    /// The texts of [`Verdict::Open`] and the ambiguous messages that were reported. There are only a few.
+    reported_doubts: HashSet<String>,
     /// Set with `--decode`.
     decodes_with: Option<Admin>,
     iso_times: bool,
@@ -75,7 +75,7 @@ impl Printer {
             iso_times: args.iso_times,
             left: args.max_records,
             printed: 0,
-            open_conditions: HashSet::new(),
+            reported_doubts: HashSet::new(),
         }
     }
 
@@ -108,8 +108,8 @@ impl Printer {
     fn warn_of_left_out(&mut self, chunk: &Chunk, offset: Offset, verdict: Verdict) {
         let (what, problem) = match verdict {
             Verdict::Undecoded(problem) => ("is", problem),
-            Verdict::Open(problem) if !self.open_conditions.contains(&problem) => {
-                self.open_conditions.insert(problem.clone());
+            Verdict::Open(problem) if !self.reported_doubts.contains(&problem) => {
+                self.reported_doubts.insert(problem.clone());
                 ("and all records like it are", problem)
             }
             _ => return,
@@ -206,6 +206,14 @@ impl Printer {
             decoded.map(DecodedRecord::json).unwrap_or_default().map(|json| json.map(str::as_bytes));
         let shown = RecordView { key: key.or(record.key), value: value.or(record.value), ..*record };
         if let Some(decoded) = decoded {
+            if let Some(ambiguity) = ambiguity_in(decoded, [true; 2])
+                && self.reported_doubts.insert(ambiguity.clone())
+            {
+                eprintln!(
+                    "warning: {topic}/{partition}@{} and all records like it: {ambiguity}",
+                    record.offset
+                );
+            }
             let key = decoded.key.as_ref().filter(|_| matches!(self.style, Style::Format(_)));
             let value = decoded.value.as_ref().filter(|_| !matches!(self.style, Style::Json));
             for (part, data) in [("key", key), ("value", value)] {

@@ -1,6 +1,7 @@
 //! [`Encoder`]: has a broker encode JSON with the schemas of subjects.
 
 use bytes::Bytes;
+use std::sync::Once;
 use thalweg_cli_args::records::ProduceArgs;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::hints::schema_error;
@@ -76,7 +77,14 @@ impl Encoder {
                 .enumerate()
                 .filter_map(|(index, parts)| Some(index).zip(parts[part].clone()))
                 .unzip();
-            let call = |request| async move { admin.encode_values(&request).await };
+            let call = |mut request: proto::EncodeValuesRequest| async move {
+                if request.origins.iter().any(|one| one.schema_id.is_some() && one.schema_guid.is_empty()) {
+                    warn_of_missing_guid();
+                }
+                // Without origins, a broker refuses a value that looks like a decoded record.
+                request.origins.resize_with(request.json.len(), Default::default);
+                admin.encode_values(&request).await
+            };
             let encoded = encoder.encode(&texts, call).await.map_err(|(first, error)| {
                 let find =
                     |index: usize| Some((place_of(*indexes.get(first + index)?), &texts[first + index]));
@@ -88,6 +96,13 @@ impl Encoder {
         }
         Ok(written)
     }
+}
+
+fn warn_of_missing_guid() {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        eprintln!("warning: the input names schemas only by id; if it is from another registry, they may be other schemas here");
+    });
 }
 
 /// The error for people, if it concerns one text. `find` gives the place and the text for an index in the request.

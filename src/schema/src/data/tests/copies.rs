@@ -89,6 +89,8 @@ fn an_id_without_a_guid_does_not_choose_between_versions() {
     assert_eq!(write(&topic, &request).unwrap(), [framed(b"\x0e")]);
     topic.register("t-value", Avro, NEW, &[]);
     assert_names(write(&topic, &request), "name the version");
+    request.origins[0].schema_id = Some(2);
+    assert!(write(&topic, &request).unwrap()[0].starts_with(b"\0\0\0\0\x02"));
 }
 
 #[test]
@@ -114,4 +116,29 @@ fn data_without_message_indexes_is_read_as_the_first_message() {
     assert_eq!(topic.decode(&framed(b"")).unwrap(), r#"{"id":""}"#);
     assert_names(topic.validate(Full, &value), "indexes");
     assert_names(topic.decode(&framed(b"\x10\x01")), "is not the first message");
+}
+
+#[test]
+fn data_that_fits_both_numberings_names_both_messages() {
+    let text = "message O { map<string, string> m = 1; message A { optional bool a = 1; }
+        message B { optional int32 b = 1; optional int32 c = 2; } }";
+    let topic = Topic::of(Protobuf, text);
+    assert_eq!(copy_of(&topic, &[&framed(b"\x04\x00\x02\x10\x01")]).origins[0].message, "O.B@0.1");
+    let value = framed(b"\x04\x00\x02\x08\x01");
+    let mut request = copy_of(&topic, &[&value]);
+    assert_names(write(&topic, &request), "it can be O.A or O.B");
+    request.message = "O.A".into();
+    assert_eq!(write(&topic, &request).unwrap(), [value]);
+}
+
+#[test]
+fn an_older_writer_cannot_store_a_whole_decoded_line() {
+    let topic = Topic::of(v1::SchemaFormat::Json, r#"{"type": "object"}"#);
+    let line = r#"{"topic":"t","partition":0,"offset":0,"timestamp":0,"headers":[],"key":null,"value":{},
+        "value_schema_id":1,"value_schema_guid":"a"}"#;
+    let mut request = copy_of(&topic, &[]);
+    request.json.push(line.into());
+    assert_names(write(&topic, &request), "whole decoded record");
+    request.origins.push(v1::DataOrigin::default());
+    assert!(write(&topic, &request).is_ok());
 }

@@ -1,5 +1,7 @@
 //! Encodes JSON as a message. It accepts Protobuf's own JSON, and all that [`to_json`](super::to_json) prints. Like
 //! Google's libraries, it writes the fields in the order of their numbers.
+//!
+//! The bytes of a key choose its partition, so a value must get the same bytes in all releases.
 
 use super::scalars::{self, Key, unexpected};
 use super::types::{Field, Message, Shape, Types};
@@ -148,10 +150,8 @@ impl Parser<'_> {
         let of_key = &entry.fields[0];
         let of_value = &entry.fields[1];
         let key = if of_key.kind == Kind::String { name.into() } else { scalars::parse(of_key, name)? };
-        let mut out = Vec::new();
-        put(of_key.number, of_key.wire_type, &key, &mut out);
-        put(of_value.number, of_value.wire_type, &self.value(of_value, json, depth)?, &mut out);
-        Ok((Key::of(of_key, &key)?, out))
+        let value = self.value(of_value, json, depth)?;
+        Ok((Key::of(of_key, &key)?, [with_key(of_key, &key), with_key(of_value, &value)].concat()))
     }
 
     fn any(&mut self, any: &Message, mut object: Members<'_>, depth: usize) -> Result<Vec<u8>, Fault> {

@@ -55,8 +55,9 @@ impl Codec {
         [0, 1].map(find)
     }
 
-    /// The number of the message with these indexes. Some clients count the entries of maps among the nested messages,
-    /// and others do not. If that makes a difference, the data decides.
+    /// The number of the message with these indexes. Confluent's serializers for Python, Go and .NET count the entries
+    /// of maps among the nested messages. That for JavaScript does not, and in Java it depends on the settings. If that
+    /// makes a difference, the data decides.
     pub(crate) fn message_at(
         &self,
         indexes: &[usize],
@@ -64,23 +65,40 @@ impl Codec {
         steps: &mut Steps,
     ) -> Result<usize, Fault> {
         match self.messages_at(indexes) {
-            [Some(one), Some(other)] if one != other => Ok(self.best_fit([one, other], data, steps)),
+            [Some(one), Some(other)] if one != other => {
+                Ok(self.best_fits([one, other], data, steps).first().copied().unwrap_or(one))
+            }
             [one, other] => one
                 .or(other)
                 .ok_or_else(|| Fault::new(format!("the schema has no message with the indexes {indexes:?}"))),
         }
     }
 
-    /// The first of two messages that the data fits, if possible without unknown fields.
-    fn best_fit(&self, messages: [usize; 2], data: &[u8], steps: &mut Steps) -> usize {
+    /// A second message that the indexes can name, and that the data fits as well as [the first](Self::message_at).
+    pub(crate) fn other_message_at(
+        &self,
+        indexes: &[usize],
+        data: &[u8],
+        steps: &mut Steps,
+    ) -> Option<usize> {
+        match self.messages_at(indexes) {
+            [Some(one), Some(other)] if one != other => {
+                self.best_fits([one, other], data, steps).get(1).copied()
+            }
+            _ => None,
+        }
+    }
+
+    /// Those of two messages that the data fits, if possible without unknown fields.
+    fn best_fits(&self, messages: [usize; 2], data: &[u8], steps: &mut Steps) -> Vec<usize> {
         for unknown in [check::Unknown::Refused, check::Unknown::Skipped] {
-            for message in messages {
-                if check::check(&self.types, message, data, unknown, steps).is_ok() {
-                    return message;
-                }
+            let mut fitting = messages.to_vec();
+            fitting.retain(|message| check::check(&self.types, *message, data, unknown, steps).is_ok());
+            if !fitting.is_empty() {
+                return fitting;
             }
         }
-        messages[0]
+        Vec::new()
     }
 
     /// The number and the indexes of a message of the file. The empty name stands for the first one. The package can be

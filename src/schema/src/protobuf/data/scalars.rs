@@ -143,7 +143,7 @@ pub(super) fn from_base64(json: &str) -> Option<Vec<u8>> {
 }
 
 /// Also takes the words for NaN and infinity.
-fn parse_float<F: FromStr + ToString + Into<f64> + Copy>(text: &str) -> Option<F> {
+fn parse_float<F: FromStr + Into<f64> + Copy>(text: &str) -> Option<F> {
     if text.contains(|one: char| one.is_ascii_digit()) { nearest_float(text) } else { text.parse().ok() }
 }
 

@@ -91,6 +91,7 @@ fn values_stay_exact() {
 fn other_spellings_are_accepted() {
     for (of_type, json, printed) in [
         ("repeated int64", "['7', 1e3, -5.0, '1.5e1']", "[7,1000,-5,15]"),
+        ("repeated float", "[16777217, 16777217.0, 1e-60]", "[16777216.0,16777216.0,0.0]"),
         ("bytes", "'_w'", "'/w=='"),
         ("repeated Value", "null", "[]"),
         ("Timestamp", "'2026-01-31T13:00:00.5+01:00'", "'2026-01-31T12:00:00.500Z'"),
@@ -124,8 +125,8 @@ fn input_that_would_change_or_is_ambiguous_is_refused_with_its_field() {
         ("int32", "2147483648", "field a: expected int32"),
         ("uint64", "-1", "field a: expected uint64"),
         ("float", "'1e39'", "field a: expected a number that a float can hold"),
-        ("float", "1e-60", "a float can hold"),
-        ("float", "16777217", "a float can hold"),
+        ("float", "1e-600", "a float can hold"),
+        ("float", "9007199254740993", "a float can hold"),
         ("Struct", "{'id': 9007199254740993}", "field a.id: expected a number that a double can hold"),
         ("Struct", "{'id': 1, 'id': 2}", "field a.id: it is given twice"),
         ("map<int32, bool>", "{'1': true, '01': false}", "field a.1: it is given twice"),
@@ -217,18 +218,27 @@ fn the_parts_of_a_message_are_merged() {
 }
 
 #[test]
-fn lists_are_packed_as_declared_and_extensions_come_last() {
+fn keys_get_the_bytes_of_earlier_releases_and_extensions_are_printed_last() {
     let case = Case::of_file(
         "message M { extensions 1; repeated int32 a = 2 [packed = true]; repeated int32 b = 3; }
         extend M { optional int32 e = 1; }",
     );
-    case.assert_pair(b"\x08\x00\x12\x02\x01\x02\x18\x01\x18\x02", "{'a':[1,2],'b':[1,2],'[e]':0}");
+    case.assert_pair(b"\x08\x00\x10\x01\x10\x02\x18\x01\x18\x02", "{'a':[1,2],'b':[1,2],'[e]':0}");
+    assert_eq!(case.decode(b"\x12\x02\x01\x02", Times::Plain).unwrap(), "{'a':[1,2],'b':[]}");
+    Case::of("repeated int32 a = 1 [packed = false];").assert_pair(b"\x0a\x02\x01\x02", "{'a':[1,2]}");
+    Case::of("map<string, int32> a = 1;").assert_pair(b"\x0a\x00", "{'a':{'':0}}");
+    Case::of_file("message M { map<string, int32> a = 1; }")
+        .assert_pair(b"\x0a\x04\x0a\x00\x10\x00", "{'a':{'':0}}");
 }
 
 #[test]
 fn a_value_that_json_cannot_hold_is_reported() {
     let data = [&b"\x0a\x09\x11"[..], &f64::NAN.to_le_bytes()].concat();
     assert_names(Case::of("Value v = 1;").decode(&data, Times::Plain), "field v: JSON has no form for NaN");
+    let case = Case::of("Value v = 1; Struct s = 2;");
+    assert_names(case.decode(b"\x0a\x00", Times::Plain), "without a kind");
+    assert_names(case.decode(b"\x12\x05\x0a\x03\x0a\x01k", Times::Plain), "field s.k: JSON has no form");
+    assert_names(case.decode(b"\x0a\x02\x08\x01", Times::Plain), "null_value 1");
 }
 
 #[test]

@@ -158,13 +158,18 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    /// Prints a `google.protobuf.Value`. One without a kind is null, as in Google's libraries.
+    /// Prints a `google.protobuf.Value`.
     fn json_value(&mut self, content: &Content<'a>, depth: usize) -> Result<(), Fault> {
         content.check_all_known()?;
-        let place = content.values.last().map_or(JsonType::Null as usize, |value| value.place);
+        let Some(&Value { place, .. }) = content.values.last() else {
+            return Err(Fault::new("JSON has no form for a google.protobuf.Value without a kind"));
+        };
         let field = &content.message.fields[place];
         if place == JsonType::Null as usize {
-            return scalars::write((), &mut self.out);
+            return match scalars::integer(field, content.scalar(place))? {
+                0 => scalars::write((), &mut self.out),
+                number => Err(Fault::new(format!("JSON has no form for the null_value {number}"))),
+            };
         }
         if place == JsonType::Number as usize {
             let number = f64::from_bits(scalars::bits(field, content.scalar(place))?);

@@ -58,6 +58,7 @@ pub(super) enum Shape {
     Optional,
     Required,
     List {
+        /// For a schema in text, only the syntax decides this, and not the option `packed`. Readers take both forms.
         is_packed: bool,
     },
     /// Entries of the message with this number, which has a key and a value.
@@ -95,13 +96,19 @@ impl Index<usize> for Types {
 
 impl Message {
     fn of(descriptor: MessageDescriptor, numbers: &Numbers) -> Message {
-        let own = descriptor
-            .fields()
-            .map(|one| Field::of(one.field_descriptor_proto(), one.kind(), &one.parent_file(), numbers));
+        let own = descriptor.fields().map(|one| {
+            Field::of(one.field_descriptor_proto(), one.kind(), one.is_packed(), &one.parent_file(), numbers)
+        });
         let extensions = descriptor.extensions().map(|one| Field {
             name: one.json_name().to_owned(),
             json_name: None,
-            ..Field::of(one.field_descriptor_proto(), one.kind(), &one.parent_file(), numbers)
+            ..Field::of(
+                one.field_descriptor_proto(),
+                one.kind(),
+                one.is_packed(),
+                &one.parent_file(),
+                numbers,
+            )
         });
         let mut fields = Vec::from_iter(own.chain(extensions));
         fields.sort_by_key(|field| field.number);
@@ -143,7 +150,13 @@ fn places_by_name(fields: &[Field]) -> HashMap<String, Option<usize>> {
 }
 
 impl Field {
-    fn of(proto: &FieldDescriptorProto, kind: Kind, file: &FileDescriptor, numbers: &Numbers) -> Field {
+    fn of(
+        proto: &FieldDescriptorProto,
+        kind: Kind,
+        is_packed: bool,
+        file: &FileDescriptor,
+        numbers: &Numbers,
+    ) -> Field {
         let message = kind.as_message().map(|message| numbers[message.full_name()]);
         let is_group = proto.r#type() == Type::Group && message.is_some();
         let wire_type = if is_group { WireType::StartGroup } else { kind.wire_type() };
@@ -152,10 +165,7 @@ impl Field {
         let oneof = proto.oneof_index;
         let shape = match (proto.label(), message) {
             (Label::Repeated, Some(entry)) if kind.as_message().is_some_and(is_entry) => Shape::Map { entry },
-            (Label::Repeated, _) => {
-                let option = proto.options.as_ref().and_then(|options| options.packed);
-                Shape::List { is_packed: is_number(wire_type) && option.unwrap_or(is_proto3) }
-            }
+            (Label::Repeated, _) => Shape::List { is_packed },
             (Label::Required, _) => Shape::Required,
             (Label::Optional, None) if is_proto3 && oneof.is_none() && !is_extension => Shape::Implicit,
             (Label::Optional, _) => Shape::Optional,

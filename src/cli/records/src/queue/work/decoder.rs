@@ -5,6 +5,7 @@ use std::time::Duration;
 use thalweg_cli_common::connect::refused;
 use thalweg_client::proto::DecodedRecord;
 use thalweg_client::{Client, Job, JobError};
+use thalweg_json::ambiguity_in;
 use thalweg_proto::schema_calls::decode_with_times;
 
 /// How long a job is kept after a failed call. The queue redelivers it at once.
@@ -30,7 +31,13 @@ impl Decoder {
         let admin = &client.admin();
         let call = |request| async move { admin.decode_records(&request).await };
         match decode_with_times(std::slice::from_ref(&job.record), self.iso_times, call).await {
-            Ok(mut decoded) => Ok(decoded.pop().unwrap_or_default()),
+            Ok(mut all) => {
+                let decoded = all.pop().unwrap_or_default();
+                if let Some(ambiguity) = ambiguity_in(&decoded, [true; 2]) {
+                    eprintln!("warning: {}: {ambiguity}", job.position());
+                }
+                Ok(decoded)
+            }
             Err(error) if error.retriable() => {
                 eprintln!("warning: {} cannot be decoded now, and is given back: {error}", job.position());
                 tokio::time::sleep(RETRY_PAUSE).await;
