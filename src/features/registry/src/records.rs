@@ -18,6 +18,8 @@ use tonic_prost::prost::Message;
 
 /// How long records wait for the registry if they name a schema that this broker lacks.
 const REGISTRY_WAIT: Duration = Duration::from_secs(5);
+/// How long the copy's latest version of a subject counts while no coordinator answers.
+const LATEST_FOR: Duration = Duration::from_secs(600);
 /// A response ends with the record that reaches this many bytes.
 const PAGE_BYTES: usize = 2 << 20;
 
@@ -51,12 +53,23 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::EncodeValuesResponse, Charge)> {
         Box::pin(async move {
             let _admitted = self.admit(&request)?;
-            let current = self.replica.current(caller).await?;
-            let codecs = Arc::clone(&self.codecs);
-            let access = caller.access.clone();
-            let encode =
-                move || Encoder::serve(&current.registry, &codecs, &request, &SubjectRights(&access));
-            let response = on_worker(&self.decoders, || with_large_stack(encode)).await??;
+            let may_use_copy = names_its_schemas(&request) || self.replica.is_younger_than(LATEST_FOR);
+            let request = Arc::new(request);
+            let run = |snapshot: Arc<Snapshot>| {
+                let request = Arc::clone(&request);
+                let codecs = Arc::clone(&self.codecs);
+                let access = caller.access.clone();
+                let encode =
+                    move || Encoder::serve(&snapshot.registry, &codecs, &request, &SubjectRights(&access));
+                on_worker(&self.decoders, || with_large_stack(encode))
+            };
+            if may_use_copy {
+                let current = self.replica.current(&caller.within(REGISTRY_WAIT / 5)).await;
+                if let Ok(response) = run(current.unwrap_or_else(|_| self.replica.last_read())).await? {
+                    return Ok(self.charged(response));
+                }
+            }
+            let response = run(self.replica.current(caller).await?).await??;
             Ok(self.charged(response))
         })
     }
@@ -113,6 +126,13 @@ impl Schemas {
             }
         }
     }
+}
+
+/// Whether a request does not depend on which version is the latest.
+fn names_its_schemas(request: &v1::EncodeValuesRequest) -> bool {
+    let has_guids =
+        !request.origins.is_empty() && request.origins.iter().all(|one| !one.schema_guid.is_empty());
+    has_guids || request.version.is_some_and(|version| version > 0)
 }
 
 /// Decodes as many records as fit into one response.

@@ -70,6 +70,8 @@ struct State {
     last_proof_done: u64,
     /// When the coordinator was last asked for changes. `None` until the copy is first used.
     asked_at: Option<Instant>,
+    /// When the coordinator has last sent or confirmed the whole state.
+    answered_at: Option<Instant>,
     /// Whether the coordinator has not answered since the last refresh began.
     is_unanswered: bool,
 }
@@ -106,6 +108,11 @@ impl Replica {
     /// The state that was read last.
     pub fn last_read(&self) -> Arc<Snapshot> {
         Arc::clone(&self.state.lock().snapshot)
+    }
+
+    /// Whether the copy was complete less than this time ago.
+    pub fn is_younger_than(&self, age: Duration) -> bool {
+        self.state.lock().answered_at.is_some_and(|at| at.elapsed() < age)
     }
 
     /// Whether the feature level lets the registry remember deletions, skipped ids and losses.
@@ -204,6 +211,7 @@ impl Replica {
     /// Replaces the copy, unless it is newer. Only a read can tell that another generation is newer.
     fn publish(&self, snapshot: Snapshot, is_read: bool) {
         let mut state = self.state.lock();
+        state.answered_at = Some(Instant::now());
         let is_newer = match state.snapshot.position.zip(snapshot.position) {
             Some((own, new)) if own.generation == new.generation => own.sequence < new.sequence,
             _ => is_read,

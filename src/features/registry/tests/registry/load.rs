@@ -48,3 +48,19 @@ async fn a_deletion_through_another_broker_counts_after_a_second() {
         assert_eq!(cluster.validate(plain(&[VALID])).await.unwrap_err().code, ErrorCode::InvalidRecord);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_a_coordinator_the_latest_version_encodes_for_a_while_and_a_named_one_always() {
+    let cluster = Cluster::with_schema().await;
+    cluster.coordinator.log.lock().is_down = true;
+    let encode = async |version| {
+        let json = vec!["hi".into()];
+        let request =
+            v1::EncodeValuesRequest { subject: "t-value".into(), version, json, ..Default::default() };
+        cluster.schemas.encode_values(&client(), request).await.map(|(response, _)| response.values)
+    };
+    assert_eq!(encode(None).await.unwrap(), [VALID]);
+    sleep(Duration::from_secs(601)).await;
+    assert_eq!(encode(None).await.unwrap_err().code, ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(encode(Some(1)).await.unwrap(), [VALID]);
+}
