@@ -1722,8 +1722,10 @@ type CreatePartitionsResponse struct {
 	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The version of the metadata that holds the change.
 	MetadataVersion uint64 `protobuf:"varint,2,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The guarantees that the change interrupts, for people to read. Also set with validate_only.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreatePartitionsResponse) Reset() {
@@ -1768,6 +1770,13 @@ func (x *CreatePartitionsResponse) GetMetadataVersion() uint64 {
 		return x.MetadataVersion
 	}
 	return 0
+}
+
+func (x *CreatePartitionsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // The topic whose configuration is requested.
@@ -5609,10 +5618,11 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12)\n" +
 	"\x10total_partitions\x18\x02 \x01(\x05R\x0ftotalPartitions\x12?\n" +
 	"\vassignments\x18\x03 \x03(\v2\x1d.thalweg.v1.ReplicaAssignmentR\vassignments\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"n\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\x8a\x01\n" +
 	"\x18CreatePartitionsResponse\x12'\n" +
 	"\x05topic\x18\x01 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12)\n" +
-	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\".\n" +
+	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\".\n" +
 	"\x16DescribeConfigsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\"L\n" +
 	"\x17DescribeConfigsResponse\x121\n" +

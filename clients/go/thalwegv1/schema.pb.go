@@ -745,7 +745,9 @@ func (x *FindSchemaRequest) GetAsDescriptor() bool {
 type FindSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The version.
-	Version       *SchemaVersion `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	Version *SchemaVersion `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// How the version's meaning differs from the request, if a release before 0.11.0 has stored it.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,6 +785,13 @@ func (*FindSchemaResponse) Descriptor() ([]byte, []int) {
 func (x *FindSchemaResponse) GetVersion() *SchemaVersion {
 	if x != nil {
 		return x.Version
+	}
+	return nil
+}
+
+func (x *FindSchemaResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2745,9 +2754,10 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12*\n" +
 	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\x12'\n" +
 	"\x0finclude_deleted\x18\x03 \x01(\bR\x0eincludeDeleted\x12#\n" +
-	"\ras_descriptor\x18\x04 \x01(\bR\fasDescriptor\"I\n" +
+	"\ras_descriptor\x18\x04 \x01(\bR\fasDescriptor\"e\n" +
 	"\x12FindSchemaResponse\x123\n" +
-	"\aversion\x18\x01 \x01(\v2\x19.thalweg.v1.SchemaVersionR\aversion\"\xb9\x01\n" +
+	"\aversion\x18\x01 \x01(\v2\x19.thalweg.v1.SchemaVersionR\aversion\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xb9\x01\n" +
 	"\x12CheckSchemaRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12*\n" +
 	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\x12\x1d\n" +

@@ -2986,6 +2986,9 @@ pub struct StoredSchema {
     /// Whether it comes from another registry. A registration then also finds it by its normal form.
     #[prost(bool, tag = "5")]
     pub is_imported: bool,
+    /// The revision of the rules by which it was read when it was stored. 0: those of releases up to 0.10.
+    #[prost(uint32, tag = "6")]
+    pub revision: u32,
 }
 /// The stored form of a subject's version, and of the highest id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5445,6 +5448,9 @@ pub struct ReadReplicaRequest {
     /// Whether to stop at the last stable offset, and to list the aborted transactions.
     #[prost(bool, tag = "7")]
     pub is_for_upload: bool,
+    /// If above the offset: return the message ids of the records between the two, also of deleted ones, and no batches.
+    #[prost(int64, tag = "8")]
+    pub message_ids_before: i64,
 }
 /// The state of a replica's log, and records of it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5480,6 +5486,12 @@ pub struct ReadReplicaResponse {
     /// As in PartitionEnd, if the offset is below the first one of the log.
     #[prost(bytes = "bytes", tag = "10")]
     pub deleted_delivery: ::prost::bytes::Bytes,
+    /// As in PartitionNews.
+    #[prost(int64, tag = "11")]
+    pub message_ids_end: i64,
+    /// With message_ids_before: the ids up to next_offset, encoded as in an .ids file.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub message_ids: ::prost::bytes::Bytes,
 }
 /// A message of a follower. Several fields may be set. They are processed in the order of their numbers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5609,6 +5621,9 @@ pub struct PartitionNews {
     /// Whether the leader was just elected, and an earlier leader may have reported a higher high watermark.
     #[prost(bool, tag = "8")]
     pub is_high_watermark_unknown: bool,
+    /// No record from this offset on has a message id. 0 if the partition has never had one.
+    #[prost(int64, tag = "9")]
+    pub message_ids_end: i64,
 }
 /// The trace context of a batch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5627,6 +5642,9 @@ pub struct PartitionEnd {
     /// the follower's new start.
     #[prost(bytes = "bytes", tag = "5")]
     pub deleted_delivery: ::prost::bytes::Bytes,
+    /// With out_of_range or uploaded_end: as in PartitionNews.
+    #[prost(int64, tag = "6")]
+    pub message_ids_end: i64,
     /// The reason.
     #[prost(oneof = "partition_end::Reason", tags = "1, 2, 3, 4")]
     pub reason: ::core::option::Option<partition_end::Reason>,

@@ -3162,6 +3162,9 @@ pub struct FindSchemaResponse {
     /// The version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<SchemaVersion>,
+    /// How the version's meaning differs from the request, if a release before 0.11.0 has stored it.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A schema to check.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5881,6 +5884,9 @@ pub struct CreatePartitionsResponse {
     /// The version of the metadata that holds the change.
     #[prost(uint64, tag = "2")]
     pub metadata_version: u64,
+    /// The guarantees that the change interrupts, for people to read. Also set with validate_only.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The topic whose configuration is requested.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

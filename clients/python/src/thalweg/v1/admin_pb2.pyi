@@ -294,12 +294,14 @@ class CreatePartitionsRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., total_partitions: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
 
 class CreatePartitionsResponse(_message.Message):
-    __slots__ = ("topic", "metadata_version")
+    __slots__ = ("topic", "metadata_version", "warnings")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     topic: Topic
     metadata_version: int
-    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., metadata_version: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DescribeConfigsRequest(_message.Message):
     __slots__ = ("topic",)

@@ -139,10 +139,12 @@ class FindSchemaRequest(_message.Message):
     def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., include_deleted: bool = ..., as_descriptor: bool = ...) -> None: ...
 
 class FindSchemaResponse(_message.Message):
-    __slots__ = ("version",)
+    __slots__ = ("version", "warnings")
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     version: SchemaVersion
-    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CheckSchemaRequest(_message.Message):
     __slots__ = ("subject", "schema", "version", "imports")
