@@ -1,4 +1,4 @@
-//! Fuzzes the leader's validation of a producer's batch.
+//! Fuzzes the leader's validation of a producer's batch, and the batch of saved message ids.
 #![no_main]
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ fuzz_target!(|data: &[u8]| {
     // The unchanged bytes are nearly always refused.
     let _ = ValidBatch::check(Bytes::copy_from_slice(data), &LIMITS);
     let Some(batch) = sealed(data) else { return };
+    let _ = thalweg_log::StoredId::decode_all(&batch);
     let Ok(batch) = ValidBatch::check(batch, &LIMITS) else { return };
     assert_eq!(walk(&batch), batch.header().record_count);
     for codec in Compression::ALL {

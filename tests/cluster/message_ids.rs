@@ -8,7 +8,7 @@ use thalweg_client::{Client, ProducerConfig, Record, Timestamp, TransactionalPro
 use thalweg_core::batch::{BatchBuilder, ProducerStamp};
 use thalweg_core::compression::Compression;
 use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
-use thalweg_proto::v1::MetadataRequest;
+use thalweg_proto::v1::{CreatePartitionsRequest, MetadataRequest};
 use thalweg_tests::kafka::{KafkaConnection, produce_request};
 use tokio::net::TcpStream;
 
@@ -49,19 +49,17 @@ async fn a_repeat_gets_the_first_position_and_is_not_stored() {
     only_a_commit_takes_an_id(&dev, &web).await;
 
     dev.cli(&["topic", "trim", "headers", "--offset", "1"]).run().ok();
+    dev.cli(&["topic", "trim", "transactions", "--offset", "6"]).run().ok();
     dev.kill();
     dev.restart();
     assert_eq!(post(&web, "copies/records", "a", "").await, repeat_of(0));
     assert_eq!(post(&web, "transactions/records", "committed", "").await, repeat_of(0));
     assert!(post(&web, "transactions/records", "aborted too", "").await[0]["offset"].as_i64() > Some(6));
-    a_new_leader_warns_of_deleted_ids(&dev, &web).await;
-}
+    assert_eq!(post(&web, "headers/records", "a", "").await, repeat_of(0));
 
-async fn a_new_leader_warns_of_deleted_ids(dev: &Dev, web: &Web) {
-    let has_warned = || String::from_utf8_lossy(&dev.log()).contains("may have been deleted");
-    assert!(!has_warned());
-    post(web, "headers/records", "b", "").await;
-    eventually("the warning", || has_warned().then_some(()));
+    let growth = CreatePartitionsRequest { topic: "hooks".into(), total_partitions: 9, ..Default::default() };
+    let grown = Api::connect(&dev).await.admin.create_partitions(growth).await.unwrap();
+    assert!(grown.get_ref().warnings[0].contains("message ids"));
 }
 
 async fn all_ports_choose_the_same_partition(dev: &Dev, web: &Web) {
@@ -215,4 +213,24 @@ async fn each_new_leader_knows_the_ids_also_on_kafkas_port() {
         assert_eq!((result.error_code, result.base_offset), (0, offset));
     }
     assert_eq!(json_lines(cluster.cli(&["consume", "t", "--from-beginning", "--until-end"])).len(), 20_001);
+}
+
+#[test]
+#[ignore = "slow"]
+fn followers_and_new_replicas_know_the_ids_of_deleted_records() {
+    let cluster = Cluster::start_with(Setup { controllers: 1, ..Setup::default() });
+    cluster.create_topic("t", 1, &["min.insync.replicas=1"]);
+    // These need several files.
+    let lines = "line\n".repeat(10_000);
+    let import = || json_lines(cluster.cli(&["produce", "t", "--message-id", "file"]).input(&*lines));
+    let first = import();
+    cluster.cli(&["topic", "trim", "t", "--offset", "9999"]).run().ok();
+    let leader = cluster.await_in_sync("t")[0].leader;
+    // The first broker has followed the deletion. The second one loses its replica, and then gets a new one.
+    for broker in cluster.broker_ids().into_iter().filter(|broker| *broker != leader) {
+        let replicas = broker.to_string();
+        cluster.cli(&["topic", "reassign", "t", "--partition", "0", "--replicas", &replicas]).run().ok();
+        eventually("the move", || (cluster.describe("t")[0].leader == broker).then_some(()));
+        assert!(import() == first);
+    }
 }

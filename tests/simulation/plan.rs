@@ -145,6 +145,12 @@ impl Plan {
         self.deletes_topics() && self.profile != Profile::Restores
     }
 
+    /// Returns whether the records with message ids are deleted. Their segments are not damaged then, because a
+    /// replica cannot save the ids of a damaged segment.
+    pub fn trims_message_ids(&self) -> bool {
+        self.profile != Profile::Files
+    }
+
     fn deletes_topics(&self) -> bool {
         self.kinds.iter().any(|kind| matches!(kind, FaultKind::RecreatedTopic | FaultKind::ReadingOn))
     }

@@ -54,6 +54,7 @@ fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
         | Bug::CancelTooLate
         | Bug::RescheduleTooLate
         | Bug::MessageIdsForgotten
+        | Bug::DeletedIdsForgotten
         | Bug::ConditionIgnoresUncommitted => (Profile::Mixed, &[]),
         Bug::TokenIsEnough | Bug::EarlyLocalDeletion => (Profile::Mixed, &[]),
         Bug::SweepAfterRestore => {
@@ -146,7 +147,7 @@ fn own_anomaly(bug: Bug) -> Option<Kind> {
         Bug::DeliveryWithNewEpoch | Bug::RescheduleTooLate => Some(Kind::DoubledDelayed),
         Bug::CancelTooLate => Some(Kind::DeliveredAfterCancellation),
         Bug::ConditionIgnoresUncommitted => Some(Kind::TwoWinners),
-        Bug::MessageIdsForgotten => Some(Kind::StoredRepeat),
+        Bug::MessageIdsForgotten | Bug::DeletedIdsForgotten => Some(Kind::StoredRepeat),
         _ => None,
     }
 }

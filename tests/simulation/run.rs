@@ -67,7 +67,7 @@ pub fn run(plan: &Plan, show: LevelFilter) -> Outcome {
 
 fn drive(plan: &Plan) -> Outcome {
     let mut dice = Dice::new(plan.seed);
-    let run_state = Rc::new(RunState::new(dice.fork(), plan.side_topics()));
+    let run_state = Rc::new(RunState::new(dice.fork(), plan.side_topics(), plan.trims_message_ids()));
     run_state.uses_store.set(plan.tier);
     let mut cluster = Cluster::new(plan, &run_state, &mut dice);
     let mut nemesis = Nemesis::new(plan, dice.fork());

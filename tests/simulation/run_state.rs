@@ -129,6 +129,8 @@ pub struct RunState {
     pub delays: RefCell<checker::Delays>,
     /// The writes with message ids.
     pub message_ids: RefCell<checker::MessageIds>,
+    /// Whether their records are deleted during the run.
+    pub trims_message_ids: bool,
     /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
     pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
@@ -149,7 +151,7 @@ pub struct RunState {
 
 impl RunState {
     /// Creates the state of a new run.
-    pub fn new(dice: Dice, side_topics: Vec<Topic>) -> RunState {
+    pub fn new(dice: Dice, side_topics: Vec<Topic>, trims_message_ids: bool) -> RunState {
         RunState {
             phase: Cell::new(Phase::Setup),
             next_process: Cell::new(1),
@@ -164,6 +166,7 @@ impl RunState {
             schemas: RefCell::default(),
             delays: RefCell::default(),
             message_ids: RefCell::default(),
+            trims_message_ids,
             side_topics,
             rights: RefCell::default(),
             sets_aside: Cell::new(false),

@@ -2,6 +2,10 @@
 
 use crate::PartitionId;
 
+/// What a user must know who adds partitions to a topic.
+pub const NEW_PARTITIONS_WARNING: &str = "with new partitions, keys and message ids select other partitions: \
+    a record can overtake an earlier one with its key, and a repeat of an earlier record can be stored";
+
 /// Kafka's 32-bit murmur2 (`org.apache.kafka.common.utils.Utils#murmur2`), seed 0x9747b28c.
 pub fn murmur2(data: &[u8]) -> i32 {
     const M: u32 = 0x5bd1_e995;

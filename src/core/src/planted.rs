@@ -100,11 +100,13 @@ pub enum Bug {
     ConditionIgnoresUncommitted,
     /// A new leader does not read the message ids that earlier leaders have stored.
     MessageIdsForgotten,
+    /// A new leader does not load the message ids of deleted records.
+    DeletedIdsForgotten,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 43] = [
+    pub const ALL: [Bug; 44] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -148,6 +150,7 @@ impl Bug {
         Bug::RescheduleTooLate,
         Bug::ConditionIgnoresUncommitted,
         Bug::MessageIdsForgotten,
+        Bug::DeletedIdsForgotten,
     ];
 
     /// The name of the bug.
@@ -196,6 +199,7 @@ impl Bug {
             Bug::RescheduleTooLate => "reschedule-too-late",
             Bug::ConditionIgnoresUncommitted => "condition-ignores-uncommitted",
             Bug::MessageIdsForgotten => "message-ids-forgotten",
+            Bug::DeletedIdsForgotten => "deleted-ids-forgotten",
         }
     }
 

@@ -16,6 +16,7 @@ mod disk_watch;
 pub mod dump;
 mod error;
 mod first_batches;
+mod id_files;
 mod index;
 mod journal;
 pub mod leader_epoch;
@@ -50,10 +51,11 @@ pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_
 pub use disk_space::DiskSpaceState;
 pub use disk_watch::DISK_CHECK_INTERVAL;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
+pub use id_files::StoredId;
 pub use index::aborted::AbortedTransaction;
 pub use log::{
-    Appended, CutFile, DamagedRange, Fenced, Found, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES,
-    NextUpload, ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
+    Appended, CutFile, DamagedRange, Fenced, Found, IdPage, Log, LogMode, LogPosition, LogRead,
+    MAX_READ_BYTES, NextUpload, ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
 };
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,

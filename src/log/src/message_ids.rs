@@ -1,5 +1,6 @@
 //! The recent message ids of a partition, in the memory of its leader (ADR 59).
 
+use crate::id_files::StoredId;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -143,11 +144,24 @@ impl MessageIds {
             return Ok(());
         }
         each_stored_id(batch, |id, offset, stored| {
-            if !self.is_expired(stored, now) {
-                // A time in the future comes from a wrong clock.
-                self.insert(self.hash(id), offset, &batch.header, stored.min(now));
-            }
+            let transaction = transaction_of(&batch.header);
+            self.replay_entry(Entry { hash: self.hash(id), offset, stored, transaction }, now);
         })
+    }
+
+    /// Applies the next id of a deleted record.
+    pub fn replay_deleted(&mut self, deleted: &StoredId, now: Timestamp) {
+        let StoredId { ref id, offset, stored } = *deleted;
+        self.replay_entry(Entry { hash: self.hash(id), offset, stored, transaction: ProducerId::NONE }, now);
+    }
+
+    fn replay_entry(&mut self, entry: Entry, now: Timestamp) {
+        // The log's first batch also has deleted records.
+        let is_known = self.entries.back().is_some_and(|last| last.offset >= entry.offset);
+        if !is_known && !self.is_expired(entry.stored, now) {
+            // A time in the future comes from a wrong clock.
+            self.push(Entry { stored: entry.stored.min(now), ..entry });
+        }
     }
 
     /// Whether a stored batch has an expired id. The ids of all earlier batches are then expired too.
@@ -196,13 +210,21 @@ impl MessageIds {
 
     /// Adds the id of a record of `batch`.
     pub(crate) fn insert(&mut self, hash: IdHash, offset: Offset, batch: &BatchHeader, stored: Timestamp) {
-        let transaction = transaction_of(batch);
-        if transaction.is_some() {
-            self.open.entry(transaction).or_insert(offset);
+        self.push(Entry { hash, offset, stored, transaction: transaction_of(batch) });
+    }
+
+    fn push(&mut self, entry: Entry) {
+        if entry.transaction.is_some() {
+            self.open.entry(entry.transaction).or_insert(entry.offset);
         }
-        self.numbers.insert(hash, self.first_number + self.entries.len());
-        self.entries.push_back(Entry { hash, offset, stored, transaction });
+        self.numbers.insert(entry.hash, self.first_number + self.entries.len());
+        self.entries.push_back(entry);
         self.budget.used.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether some ids wait for the marker of their transaction.
+    pub fn has_open_transaction(&self) -> bool {
+        !self.open.is_empty()
     }
 
     /// The producer and the first offset with an id of each open transaction.
@@ -257,7 +279,7 @@ fn transaction_of(batch: &BatchHeader) -> ProducerId {
 }
 
 /// Passes the id, offset and time of each record with a stored id to `each`.
-fn each_stored_id(
+pub(crate) fn each_stored_id(
     batch: &BatchRef<'_>,
     mut each: impl FnMut(&[u8], Offset, Timestamp),
 ) -> Result<(), BatchError> {

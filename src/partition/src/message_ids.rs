@@ -14,6 +14,7 @@ use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_log::{IdError, MessageIds};
 use thalweg_proto::ApiError;
+use thalweg_runtime::blocking;
 use thalweg_tier::Segment;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
@@ -60,7 +61,6 @@ pub fn require_level(engine: &Engine) -> Result<(), ApiError> {
 pub(crate) fn load(engine: &Engine, partition: &Arc<Partition>, epoch: LeaderEpoch) -> Result<(), ApiError> {
     let was_running = std::mem::replace(&mut partition.id_load().is_running, true);
     if !was_running {
-        warn_of_short_retention(engine, partition);
         let loader = Loader {
             partition: Arc::clone(partition),
             epoch,
@@ -78,20 +78,6 @@ pub(crate) fn load(engine: &Engine, partition: &Arc<Partition>, epoch: LeaderEpo
         None => IdError::NotLoaded.to_string(),
     };
     Err(ApiError::new(IdError::NotLoaded.code(), message))
-}
-
-/// Warns if retention deletes records whose ids the next leader would need. Only a topic's first id shows
-/// that it uses them.
-fn warn_of_short_retention(engine: &Engine, partition: &Partition) {
-    let partition = partition.topic_partition();
-    let image = engine.metadata.image();
-    let Some(config) = image.topic(partition.topic.as_str()).map(|topic| &topic.config) else { return };
-    if config.cleanup_policy.delete && config.retention_ms.is_some_and(|ms| ms < config.dedup_window_ms) {
-        tracing::warn!(
-            %partition,
-            "retention.ms is shorter than dedup.window.ms, so a new leader stores repeats of deleted records"
-        );
-    }
 }
 
 /// One attempt to load the ids. A partition has at most one at a time.
@@ -143,21 +129,15 @@ impl Loader {
 
     /// The offsets that may have ids within the window.
     async fn recent_offsets(&self, ids: &MessageIds) -> Result<Range<Offset>, ApiError> {
-        let end = self.partition.log().message_ids_end(ids, self.clock.steady());
-        let Some(end) = end.filter(|_| !planted(Bug::MessageIdsForgotten)) else {
-            return Ok(Offset::ZERO..Offset::ZERO);
+        let end = self.partition.log().recent_ids_end(ids, self.clock.steady());
+        let end = match end {
+            Some(end) if !planted(Bug::MessageIdsForgotten) => end,
+            _ => return Ok(Offset::ZERO..Offset::ZERO),
         };
         let start = self.first_recent_segment(ids).await?;
         let start = self.skip_expired(ids, start..end).await?;
-        let log_start = self.partition.log_start();
-        if log_start > Offset::ZERO && start <= log_start {
-            tracing::warn!(
-                partition = %self.partition.topic_partition(),
-                %log_start,
-                "records within dedup.window.ms may have been deleted; their repeats would be stored again"
-            );
-        }
-        Ok(start..end)
+        let reaches_deleted_records = start <= self.partition.log_start();
+        Ok(if reaches_deleted_records { Offset::ZERO..end } else { start..end })
     }
 
     /// The start of the first segment that was written within the window, on the disk or in the object store.
@@ -184,7 +164,7 @@ impl Loader {
         while offsets.end.get() - offsets.start.get() > SEARCH_PRECISION {
             let middle = Offset(offsets.start.get().midpoint(offsets.end.get()));
             let mut is_expired = false;
-            self.read(middle, |batch| {
+            self.read(middle.max(self.partition.log_start()), |batch| {
                 is_expired = is_expired || ids.has_expired_id(batch, self.clock.steady())?;
                 Ok(())
             })
@@ -202,18 +182,48 @@ impl Loader {
     /// Replays at least these offsets, and returns the offset that it has reached.
     async fn replay(&self, ids: &mut MessageIds, offsets: Range<Offset>) -> Result<Offset, ApiError> {
         let mut next = offsets.start;
+        let mut has_read = false;
         while next < offsets.end {
-            if next > offsets.start {
-                yield_now().await;
-            }
             ids.check_reserve().map_err(|error| errors::of_append(&error.into()))?;
             let from = next;
-            next = self.read(from, |batch| ids.replay(batch, self.clock.steady())).await?;
+            let log_start = self.partition.log_start();
+            if from < log_start {
+                // A deletion has overtaken the load, and may have taken the marker. The next load needs none.
+                if ids.has_open_transaction() {
+                    return Err(errors::offset_not_available(&self.partition));
+                }
+                next = self.replay_deleted(ids, from..log_start).await?;
+                continue;
+            }
+            if std::mem::replace(&mut has_read, true) {
+                yield_now().await;
+            }
+            next = match self.read(from, |batch| ids.replay(batch, self.clock.steady())).await {
+                Err(_) if from < self.partition.log_start() => continue,
+                read => read?,
+            };
             if next <= from {
                 return Err(errors::offset_not_available(&self.partition));
             }
         }
         Ok(next)
+    }
+
+    /// Replays the first ids of these deleted records, and returns the offset after them.
+    async fn replay_deleted(&self, ids: &mut MessageIds, offsets: Range<Offset>) -> Result<Offset, ApiError> {
+        let log = Arc::clone(self.partition.log());
+        if !log.may_have_message_ids_below(offsets.end) || planted(Bug::DeletedIdsForgotten) {
+            return Ok(offsets.end);
+        }
+        let _turn = self.disk_reads.acquire().await;
+        let page = blocking::run(move || log.read_message_ids(offsets)).await;
+        let page = page.map_err(|error| errors::internal("message ids could not be read", error))?;
+        let page = page.map_err(|error| errors::of_storage(&error))?;
+        let now = self.clock.steady();
+        for id in &page.ids {
+            ids.replay_deleted(id, now);
+        }
+        Ok(page.next)
     }
 
     /// Passes some batches from `from` on to `each`, and returns the offset after them.
@@ -226,7 +236,7 @@ impl Loader {
             return Err(ApiError::new(ErrorCode::NotLeader, "the leader has changed"));
         }
         let wanted = Read {
-            from: from.max(self.partition.log_start()),
+            from,
             bound: ReadBound::LogEnd,
             limits: ReadLimits { max_bytes: READ_BYTES, whole_first: true },
         };

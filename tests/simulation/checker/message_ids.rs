@@ -14,21 +14,27 @@ pub struct MessageIds {
     pub sent: Vec<Value>,
     /// The acknowledged writes outside of transactions or in committed ones. An unknown offset is -1.
     pub acknowledged: Vec<(i64, Value)>,
-    /// The committed records after all faults, with their offsets.
-    pub stored: Option<Vec<(i64, Value)>>,
+    /// The committed records with their offsets. They are read before their deletion, or after all faults.
+    pub stored: Vec<(i64, Value)>,
+    /// The offset after them.
+    pub read_end: i64,
+    /// Whether all records are read.
+    pub is_drained: bool,
 }
 
 impl MessageIds {
     /// Returns all anomalies.
     pub fn check(&self) -> Vec<Anomaly> {
         let mut found = Vec::new();
-        let Some(stored) = &self.stored else { return found };
+        if !self.is_drained {
+            return found;
+        }
         let mut report = |kind, id: &Value, what: String| {
             let detail = format!("message id {} {what}", id.0);
             found.push(Anomaly { kind, partition: Partition(u32::MAX), detail });
         };
         let mut offsets = BTreeMap::new();
-        for (offset, id) in stored {
+        for (offset, id) in &self.stored {
             let first = *offsets.entry(id).or_insert(offset);
             if first != offset {
                 report(Kind::StoredRepeat, id, format!("is at the offsets {first} and {offset}"));
@@ -55,8 +61,12 @@ mod tests {
     fn each_rule_is_checked() {
         let kinds = |acknowledged: &[i64], stored: &[i64]| {
             let at = |offsets: &[i64]| Vec::from_iter(offsets.iter().map(|offset| (*offset, Value(1))));
-            let ids =
-                MessageIds { sent: Vec::new(), acknowledged: at(acknowledged), stored: Some(at(stored)) };
+            let ids = MessageIds {
+                acknowledged: at(acknowledged),
+                stored: at(stored),
+                is_drained: true,
+                ..Default::default()
+            };
             Vec::from_iter(ids.check().into_iter().map(|anomaly| anomaly.kind))
         };
         assert_eq!(kinds(&[3, 3, -1], &[3]), []);

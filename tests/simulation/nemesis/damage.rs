@@ -43,6 +43,7 @@ pub fn damage(
     disk: &SimStorage,
     kind: FaultKind,
     copy: Option<&DiskCopy>,
+    spared_topic: Option<&str>,
     dice: &mut Dice,
 ) -> Option<String> {
     if matches!(kind, FaultKind::OldCopy | FaultKind::OldCopyLeads) {
@@ -53,6 +54,11 @@ pub fn damage(
         return damage_derived(disk, dice).expect("the files are there");
     }
     let mut folders = folders(disk);
+    if let Some(topic) = spared_topic
+        && kind != FaultKind::LostFolder
+    {
+        folders.retain(|folder| !folder.ends_with(format!("{topic}-0")));
+    }
     while !folders.is_empty() {
         let folder = folders.swap_remove(dice.below(folders.len() as u64) as usize);
         // Ignore partitions that the broker does not have.

@@ -8,6 +8,7 @@ use crate::cluster::{Cluster, Health, NodeKind};
 use crate::dice::Dice;
 use crate::kinds::FaultKind;
 use crate::plan::{Plan, Profile};
+use crate::workload::message_ids::ONCE;
 use fault::{Fault, Scene};
 use links::Links;
 use std::collections::BTreeMap;
@@ -66,6 +67,8 @@ pub struct Nemesis {
     links: Links,
     injected: u64,
     profile: Profile,
+    /// A topic whose segments are never damaged.
+    spared_topic: Option<&'static str>,
     /// The enabled kinds of faults.
     kinds: Vec<FaultKind>,
     /// Whether the run has transactions.
@@ -92,6 +95,7 @@ impl Nemesis {
             links: Links::default(),
             injected: 0,
             profile: plan.profile,
+            spared_topic: plan.trims_message_ids().then_some(ONCE.name),
             kinds: plan.kinds.clone(),
             transactions: plan.transactions,
             copies: BTreeMap::new(),
@@ -333,7 +337,7 @@ impl Nemesis {
                 crash_after = cluster.epoch_of(node).map(|epoch| (node.clone(), epoch));
                 self.crash(&fault, cluster);
                 let (disk, copy) = (cluster.disk(node), self.copies.remove(node));
-                let done = damage::damage(&disk, *kind, copy.as_ref(), &mut self.dice);
+                let done = damage::damage(&disk, *kind, copy.as_ref(), self.spared_topic, &mut self.dice);
                 tracing::info!(target: "thalweg_simulation", node, kind = kind.name(), ?done, "files damaged");
                 self.damaged |= done.is_some();
                 self.one_disk_short = true;

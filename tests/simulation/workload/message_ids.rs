@@ -40,7 +40,39 @@ pub fn start(
     if transactions && index == 1 {
         tasks.push(spawn_local(state().producing(write_in_transactions(state(), bootstrap.to_vec()))));
     }
+    if run_state.trims_message_ids && index == 1 {
+        tasks.push(spawn_local(state().producing(read_and_trim(state(), bootstrap.to_vec()))));
+    }
     tasks
+}
+
+/// Deletes records soon after it has noted them. Their ids must stay known.
+async fn read_and_trim(run_state: Rc<RunState>, bootstrap: Vec<String>) {
+    let mut dice = run_state.dice();
+    let api = Api::new(&bootstrap, 0);
+    run_state.reached(Phase::Faults).await;
+    while run_state.phase() < Phase::Finish {
+        sleep(dice.time(PAUSE, 20 * PAUSE)).await;
+        if let Ok(end) = read_on(&run_state, &api).await {
+            drop(trim(&api, (end - dice.below(4) as i64).max(0)).await);
+        }
+    }
+}
+
+async fn trim(api: &Api, before_offset: i64) -> Result<v1::DeleteRecordsResponse, ApiError> {
+    let partition = v1::DeleteRecordsPartition { topic: ONCE.name.to_owned(), partition: 0, before_offset };
+    let request = v1::DeleteRecordsRequest { partitions: vec![partition], ..Default::default() };
+    call!(api, admin.delete_records(request))
+}
+
+/// Notes the next committed records, and returns the offset after them.
+async fn read_on(run_state: &RunState, api: &Api) -> Result<i64, ApiError> {
+    let mut next = run_state.message_ids.borrow().read_end;
+    let records = fetch(api, (ONCE, 0), &mut next, 1_000).await?;
+    let mut noted = run_state.message_ids.borrow_mut();
+    noted.stored.extend(records);
+    noted.read_end = next;
+    Ok(next)
 }
 
 /// Chooses a few ids: new ones, recent ones whose first write may be in progress, and old ones.
@@ -158,13 +190,10 @@ pub async fn drain(run_state: &RunState, bootstrap: &[String]) {
             Err(_) => sleep(PAUSE).await,
         }
     };
-    let mut next = 0;
-    let mut stored = Vec::new();
-    while next <= last {
-        match fetch(&api, (ONCE, 0), &mut next, 1_000).await {
-            Ok(records) => stored.extend(records),
-            Err(_) => sleep(PAUSE).await,
+    while run_state.message_ids.borrow().read_end <= last {
+        if read_on(run_state, &api).await.is_err() {
+            sleep(PAUSE).await;
         }
     }
-    run_state.message_ids.borrow_mut().stored = Some(stored);
+    run_state.message_ids.borrow_mut().is_drained = true;
 }

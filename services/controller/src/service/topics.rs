@@ -15,6 +15,7 @@ use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
 use thalweg_core::metadata::features::UNDELETE_LEVEL;
 use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::metadata::{Command, MetadataImage, TopicImage};
+use thalweg_core::partitioner::NEW_PARTITIONS_WARNING;
 use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName};
 use thalweg_proto::v1::{self, ReplicaAssignment};
 use thalweg_proto::{ApiError, convert};
@@ -149,6 +150,7 @@ impl Topics {
         Ok(v1::CreatePartitionsResponse {
             topic: self.topic(&request.topic),
             metadata_version: version.get(),
+            warnings: vec![NEW_PARTITIONS_WARNING.to_owned()],
         })
     }
 

@@ -20,6 +20,7 @@ use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, NewTopic, PartitionOffsets, proto};
 use thalweg_core::access::{Operation, Resource, ResourceType};
 use thalweg_core::config::{expand_unit, with_unit};
+use thalweg_core::partitioner::NEW_PARTITIONS_WARNING;
 use thalweg_core::{ErrorCode, PartitionId};
 
 /// The most partitions in one request for offsets.
@@ -84,6 +85,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
             let refuse = |error| refused(error, Some(&name));
             if partitions.is_some() {
+                eprintln!("note: {NEW_PARTITIONS_WARNING}");
                 queues::warn_before_new_partitions(&admin, &name).await?;
             }
             let mut stored = BTreeMap::new();
@@ -97,9 +99,6 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
             if let Some(total) = partitions {
                 stored = change(&admin, admin.create_partitions(&name, total), refuse).await?.configs;
-                eprintln!(
-                    "note: keys and message ids now select other partitions, so repeats of earlier records can be stored"
-                );
             }
             match global.output {
                 OutputFormat::Text => {

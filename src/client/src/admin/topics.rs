@@ -175,7 +175,8 @@ impl Admin {
     }
 
     /// Raises the topic's number of partitions to `total`. New records of a key may go to another partition
-    /// than the old ones, because the partition is `murmur2(key) % total`.
+    /// than the old ones, because the partition is `murmur2(key) % total`. That partition does not know their
+    /// message ids, so it stores their repeats.
     pub async fn create_partitions(&self, topic: &str, total: i32) -> Result<proto::Topic, ClientError> {
         let request = proto::CreatePartitionsRequest {
             topic: topic.to_owned(),

@@ -139,7 +139,8 @@ macro_rules! unsupported {
                         return Err(ErrorCode::InvalidPartitions);
                     }
                     *partitions = total_partitions as usize;
-                    Ok(CreatePartitionsResponse { topic: Some(topic(&name, *partitions)), metadata_version: 1 })
+                    let topic = Some(topic(&name, *partitions));
+                    Ok(CreatePartitionsResponse { topic, metadata_version: 1, warnings: Vec::new() })
                 })
             }
 

@@ -84,6 +84,7 @@ impl Log {
             return Ok((self.earlier_append(&config, offsets, Timestamp::NONE), repeats));
         }
 
+        self.raise_message_ids_end(&appender, header.next_offset())?;
         let stored = batch.with_stored_ids(&repeats, base, stored_at)?;
         let stamped = stamp(&stored, base, epoch, config.message_timestamp_type, now.wall);
         let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, None, now.steady)?;
@@ -103,7 +104,7 @@ impl Log {
     }
 
     /// An offset from which on this leader has no message id. `None` if it has none in the window of `ids`.
-    pub fn message_ids_end(&self, ids: &MessageIds, now: Timestamp) -> Option<Offset> {
+    pub fn recent_ids_end(&self, ids: &MessageIds, now: Timestamp) -> Option<Offset> {
         let bound = self.appender.lock().id_bound;
         (!ids.is_expired(bound.stored, now)).then(|| bound.end.min(self.log_end_offset()))
     }

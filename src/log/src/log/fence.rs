@@ -165,14 +165,20 @@ impl Log {
     /// Raises the log's start to the leader's log start, but not above the high watermark. Records below it
     /// are no longer readable. The next retention deletes their files. A crash before that may restore the
     /// old start.
-    pub fn raise_log_start(&self, to: Offset) {
-        let to = to.min(self.high_watermark());
-        if to > self.log_start_offset() {
-            // Take the lock, so that a concurrent truncation sees either the old start or the new one.
-            let _appender = self.appender.lock();
-            let to = to.min(self.high_watermark());
-            self.log_start.fetch_max(to.get(), Ordering::AcqRel);
+    ///
+    /// Returns true if message ids must be saved first. Call [`Log::finish_raising_log_start`] then.
+    pub fn raise_log_start(&self, to: Offset) -> bool {
+        if to.min(self.high_watermark()) <= self.log_start_offset() {
+            return false;
         }
+        // Take the lock, so that a concurrent truncation sees either the old start or the new one.
+        let _appender = self.appender.lock();
+        let to = to.min(self.high_watermark());
+        if self.may_have_unsaved_ids() {
+            return self.deleted_ids.want_start(to);
+        }
+        self.log_start.fetch_max(to.get(), Ordering::AcqRel);
+        false
     }
 
     /// The committed offset up to which a missing record counts as lost after a crash. Without write caching

@@ -18,6 +18,7 @@ mod condition;
 mod cut;
 mod damage;
 mod dedup;
+mod deleted_ids;
 mod detached;
 mod fence;
 mod flush;
@@ -47,6 +48,7 @@ pub(crate) use clean::{Cleanable, LastBatch};
 pub use condition::Found;
 pub use cut::CutFile;
 pub use damage::{DamagedRange, SegmentRepair};
+pub use deleted_ids::IdPage;
 pub use fence::{Fenced, LogMode, LogPosition};
 use flush::SyncPosition;
 pub(crate) use flush::{JournalAttempt, JournaledLog};
@@ -145,6 +147,7 @@ pub struct Log {
     lifecycle: AtomicU8,
     listener: RwLock<Option<Weak<dyn FlushListener>>>,
     report: RecoveryReport,
+    deleted_ids: deleted_ids::DeletedIds,
     cut: cut::CutRecords,
     tier: tier::TierProgress,
 }

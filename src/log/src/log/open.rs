@@ -1,5 +1,6 @@
 //! Opens a log after a clean shutdown, or recovers it after a crash.
 
+use super::deleted_ids::{DeletedIds, FoundIdFiles, MARKER_FILE};
 use super::producers::{self, Restored, Unread};
 use super::recover::{self, Recovered, RecoveryInput};
 use super::segment_list::SegmentList;
@@ -9,6 +10,7 @@ use super::{Appender, CutFile, Log, aborts, cut, foreign};
 use crate::config::LogConfig;
 use crate::data_dir;
 use crate::error::{OpenError, ReadError, StorageError};
+use crate::id_files;
 use crate::index::{aborted, offset, path_of, time};
 use crate::journal::JournaledRecords;
 use crate::leader_epoch::{self, EpochStart, LeaderEpochFile, LeaderEpochs};
@@ -83,7 +85,8 @@ impl Log {
     pub(crate) fn open(open: OpenLog) -> Result<Arc<Log>, OpenError> {
         let OpenLog { location, config, now, .. } = &open;
         let mut report = RecoveryReport::default();
-        let (mut segments, lost_aborts) = find_segments(&open, &mut report.cut_files)?;
+        let mut ids = FoundIdFiles::default();
+        let (mut segments, lost_aborts) = find_segments(&open, &mut report.cut_files, &mut ids)?;
         // After a crash, the file that the foreign one replaced may have had records above the recovery
         // point.
         let lacks_end = foreign::mark(&open, &mut segments) && !open.clean;
@@ -190,7 +193,8 @@ impl Log {
             first_written: None,
             now: *now,
         };
-        let log = assemble(open, segments, appender, &uncommitted, [log_start, end, high_watermark], report);
+        let log =
+            assemble(open, segments, appender, &uncommitted, [log_start, end, high_watermark], report, ids);
         if let Some(unwritten) = unwritten_abort {
             log.undecided.abort_unwritten(unwritten);
         }
@@ -236,7 +240,15 @@ impl Log {
             first_written: None,
             now: *now,
         };
-        Ok(assemble(open, vec![active], appender, &[], [Offset::ZERO; 3], RecoveryReport::default()))
+        Ok(assemble(
+            open,
+            vec![active],
+            appender,
+            &[],
+            [Offset::ZERO; 3],
+            RecoveryReport::default(),
+            FoundIdFiles::default(),
+        ))
     }
 }
 
@@ -247,6 +259,7 @@ fn assemble(
     uncommitted: &[EndedTransaction],
     [log_start, end, high_watermark]: [Offset; 3],
     report: RecoveryReport,
+    ids: FoundIdFiles,
 ) -> Arc<Log> {
     let OpenLog { location, topic_id, volume, memory, config, cleaned, incomplete, known_end, .. } = open;
     let recovered_end = if report.recovered { end.get() } else { i64::MIN };
@@ -258,6 +271,7 @@ fn assemble(
     undecided.note_restored(&appender.producers, end);
     let log = Arc::new_cyclic(|me| Log {
         me: me.clone(),
+        deleted_ids: DeletedIds::new(location.clone(), ids, end),
         location,
         topic_id: topic_id.map_or_else(OnceLock::new, OnceLock::from),
         volume: Arc::clone(&volume),
@@ -319,10 +333,12 @@ pub(super) fn end_of(journaled: &[JournaledRecords]) -> Offset {
 
 /// Opens the segments of the folder, oldest first, and removes what a crash left over. Returns at least one
 /// segment. Also returns the base offsets of segments that are missing, but whose indexes of aborted
-/// transactions exist. Adds the files that an earlier recovery has left to `cut_files`.
+/// transactions exist. Adds the files that an earlier recovery has left to `cut_files`, and those for
+/// message ids to `ids`.
 fn find_segments(
     open: &OpenLog,
     cut_files: &mut Vec<CutFile>,
+    ids: &mut FoundIdFiles,
 ) -> Result<(Vec<Arc<Segment>>, BTreeSet<Offset>), OpenError> {
     let (location, config, log_start) = (&open.location, &open.config, open.log_start);
     let (storage, dir) = (&*location.storage, &location.dir);
@@ -336,6 +352,8 @@ fn find_segments(
             Some((base, LOG_EXTENSION)) => drop(bases.insert(base)),
             Some((base, offset::EXTENSION | time::EXTENSION)) => indexes.push((base, entry.name)),
             Some((base, aborted::EXTENSION)) => drop(aborts.insert(base)),
+            Some((start, id_files::EXTENSION)) => drop(ids.starts.insert(start)),
+            None if entry.name == MARKER_FILE => ids.has_marker = true,
             _ => cut_files.extend(CutFile::named(&entry.name)),
         }
     }

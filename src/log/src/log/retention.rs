@@ -3,6 +3,7 @@
 use super::{Appender, Lifecycle, Log, summaries};
 use crate::config::{LogConfig, RetentionLimits};
 use crate::error::{ReadError, StorageError};
+use crate::id_files::IdFiles;
 use crate::segment::Segment;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,6 +18,7 @@ impl Log {
     /// this returns, but the files of many segments may be deleted later. `before` must not be above the high
     /// watermark.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
+        let mut id_files = self.deleted_ids.files.lock();
         let _maintenance = self.maintenance.lock();
         let high_watermark = self.high_watermark();
         if before > high_watermark {
@@ -26,6 +28,7 @@ impl Log {
                 log_end: high_watermark,
             });
         }
+        self.save_ids(&mut id_files, before);
         let flushing = self.flushing.lock();
         let unsynced = {
             let mut appender = self.appender.lock();
@@ -40,6 +43,7 @@ impl Log {
             let count = ends.take_while(|end| *end <= self.log_start_offset()).count();
             self.detach_segments(&mut appender, count)
         };
+        drop(id_files);
         self.cut_epochs();
         // Delete the files before the log start is written, because a full disk may need their space for
         // that.
@@ -56,6 +60,7 @@ impl Log {
     pub fn apply_retention(&self, now: impl Into<Moment>) -> Result<usize, ReadError> {
         let moment = now.into();
         let now = moment.steady;
+        let mut id_files = self.deleted_ids.files.lock();
         let _maintenance = self.maintenance.lock();
         let config = self.config();
         // Do this for all closed segments at once, so that the age of all segments with an unknown time
@@ -65,6 +70,9 @@ impl Log {
                 segment.correct_file_time(moment);
             }
         }
+        let limits = config.local_retention.unwrap_or(config.total_retention());
+        self.remove_expired_ids(&mut id_files, now);
+        let saved_end = self.save_ids_beyond_retention(&mut id_files, limits, moment)?;
         let flushing = self.flushing.lock();
         let (count, unsynced) = {
             let mut appender = self.appender.lock();
@@ -78,8 +86,7 @@ impl Log {
             if appender.active.size() > 0 && self.is_idle(&appender, &config, now) {
                 self.try_roll(&mut appender, &config);
             }
-            let limits = config.local_retention.unwrap_or(config.total_retention());
-            let mut count = self.beyond_retention(limits, self.kept_from(&config), moment)?;
+            let mut count = self.beyond_retention(limits, self.kept_from(&config).min(saved_end), moment)?;
             // If all segments are expired, the active one must be closed first. If the disk has no space for
             // a new segment, at least the others are removed.
             if count == self.segment_count() && !self.try_roll(&mut appender, &config) {
@@ -88,6 +95,7 @@ impl Log {
             self.sync_rolls_up_to(&appender, self.segments()[count].base())?;
             (count, self.detach_segments(&mut appender, count))
         };
+        drop(id_files);
         self.cut_epochs();
         let removed = self.remove_detached(unsynced, flushing, 0);
         self.cut_epochs();
@@ -97,6 +105,26 @@ impl Log {
         }
         removed?;
         Ok(count)
+    }
+
+    /// Saves the message ids of the segments that exceed the limits. Returns an offset below which a deletion
+    /// loses no id.
+    fn save_ids_beyond_retention(
+        &self,
+        files: &mut IdFiles,
+        limits: RetentionLimits,
+        now: Moment,
+    ) -> Result<Offset, ReadError> {
+        let appender = self.appender.lock();
+        let log_end = self.log_end_offset();
+        if !self.may_have_unsaved_ids() || self.check_writable().is_err() {
+            return Ok(log_end);
+        }
+        let count = self.beyond_retention(limits, self.kept_from(&self.config()), now)?;
+        let end = self.segments().get(count).map_or(log_end, |kept| kept.base());
+        drop(appender);
+        self.save_ids(files, end);
+        Ok(end)
     }
 
     /// Rolls the active segment and returns whether that succeeded. A full disk must not prevent retention

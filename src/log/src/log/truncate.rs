@@ -164,6 +164,7 @@ impl Log {
         self.generation.fetch_add(1, Ordering::AcqRel);
         // Clear the tail only after readers are warned. A reader that still finds batches there reads again.
         self.tail.clear();
+        self.deleted_ids.forget_wanted_start();
         let result = prepare(&mut appender).and_then(|prepared| {
             let changed = change(&mut appender, prepared);
             if let Err(err) = &changed {

@@ -8,8 +8,8 @@ use thalweg_core::batch::{BatchBuilder, BatchIter, Header, Limits, ProducerStamp
 use thalweg_core::compression::Compression;
 use thalweg_core::message_id::{ID_HEADER, Repeat};
 use thalweg_log::producer_state::SequenceRules;
-use thalweg_log::storage::SimStorage;
-use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, ReadBound};
+use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, ReadBound, StoredId};
 
 const HOUR: i64 = 3_600_000;
 
@@ -29,10 +29,24 @@ fn leader(manager: &LogManager, topic: &str, config: LogConfig) -> Arc<Log> {
 fn load(log: &Log, after_ms: i64) {
     let now = NOW.saturating_add_millis(after_ms);
     let mut ids = log.new_message_ids();
+    for id in ids_below(log, log.log_start_offset()) {
+        ids.replay_deleted(&id, now);
+    }
     for batch in BatchIter::new(&read_from(log, log.first_recent_segment(&ids, now), ReadBound::LogEnd)) {
         ids.replay(&batch.unwrap(), now).unwrap();
     }
     assert!(log.install_message_ids(ids, log.log_end_offset(), EPOCH).unwrap().is_none());
+}
+
+fn ids_below(log: &Log, before: Offset) -> Vec<StoredId> {
+    let mut ids = Vec::new();
+    let mut next = Offset::ZERO;
+    while next < before {
+        let page = log.read_message_ids(next..before).unwrap();
+        ids.extend(page.ids);
+        next = page.next;
+    }
+    ids
 }
 
 /// Appends one record for each letter, which is its id. Returns the offsets that the writer gets.
@@ -125,4 +139,85 @@ fn compaction_waits_for_the_end_of_the_window() {
     assert_eq!(rows(&log).len(), 26);
     clean(&manager, NOW.saturating_add_millis(HOUR), PLENTY);
     assert!(rows(&log).len() < 26);
+}
+
+fn manager_on(disk: &SimStorage) -> LogManager {
+    LogManager::open(Arc::new(disk.clone()), manager_config(&["/data".into()]), NOW, &|_| small()).unwrap()
+}
+
+/// Writes and commits a batch with these ids.
+fn commit(manager: &LogManager, log: &Log, ids: &str) {
+    write(log, ids, 0).unwrap();
+    flush(manager, log);
+    log.set_high_watermark(log.log_end_offset());
+}
+
+fn id_files(disk: &SimStorage, log: &Log) -> usize {
+    disk.list(&log.dir()).unwrap().iter().filter(|entry| entry.name.ends_with(".ids")).count()
+}
+
+#[test]
+fn ids_outlive_each_kind_of_deletion_until_their_window_ends() {
+    fn retain(log: &Log, config: LogConfig) {
+        log.update_config(config);
+        log.apply_retention(NOW.saturating_add_millis(10)).unwrap();
+    }
+    let deletions: [fn(&Log); 4] = [
+        |log| (1..20).for_each(|before| _ = log.delete_records(Offset(before)).unwrap()),
+        |log| retain(log, LogConfig { retention_ms: Some(1), ..small() }),
+        |log| retain(log, LogConfig { retention_bytes: Some(1), ..small() }),
+        |log| {
+            assert!(log.raise_log_start(Offset(19)));
+            log.finish_raising_log_start();
+            retain(log, small());
+        },
+    ];
+    for delete in deletions {
+        let disk = SimStorage::new(1);
+        let manager = manager_on(&disk);
+        let log = leader(&manager, "t", small());
+        for id in 'a'..='z' {
+            commit(&manager, &log, &format!("{id}{}", id.to_ascii_uppercase()));
+        }
+        delete(&log);
+        assert!(log.log_start_offset() > Offset::ZERO);
+        disk.power_cut_strict();
+        drop((log, manager));
+
+        let manager = manager_on(&disk);
+        let log = leader(&manager, "t", small());
+        assert_eq!(manager.message_ids().used(), 52);
+        assert_eq!(write(&log, "aAb", HOUR - 1), Ok(vec![0, 1, 2]));
+        assert_eq!(id_files(&disk, &log), 1);
+        log.apply_retention(NOW.saturating_add_millis(HOUR)).unwrap();
+        assert_eq!(id_files(&disk, &log), 0);
+    }
+}
+
+#[test]
+fn truncated_records_leave_no_saved_id() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", small());
+    commit(&manager, &log, "abc");
+    log.delete_records(Offset(3)).unwrap();
+    log.truncate_to(Offset(1), EPOCH).unwrap();
+    load(&log, 0);
+    commit(&manager, &log, "xy");
+    log.delete_records(Offset(3)).unwrap();
+    load(&log, 0);
+    assert_eq!(write(&log, "baxy", 0), Ok(vec![3, 0, 1, 2]));
+}
+
+#[test]
+fn a_damaged_file_of_ids_stops_no_write() {
+    let disk = SimStorage::new(1);
+    let manager = manager_on(&disk);
+    let log = leader(&manager, "t", small());
+    commit(&manager, &log, "a");
+    commit(&manager, &log, "b");
+    log.delete_records(Offset(1)).unwrap();
+    disk.flip_bit(&log.dir().join("00000000000000000000.ids"), 70, 1).unwrap();
+    log.delete_records(Offset(2)).unwrap();
+    load(&log, 0);
+    assert_eq!(write(&log, "ab", 0), Ok(vec![2, 1]));
 }

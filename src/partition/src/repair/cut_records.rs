@@ -9,7 +9,7 @@ use bytes::Bytes;
 use std::fmt::Display;
 use std::sync::Arc;
 use thalweg_core::batch::BatchHeader;
-use thalweg_core::{BrokerId, LeaderEpoch};
+use thalweg_core::{BrokerId, LeaderEpoch, Offset};
 use thalweg_log::{AppendError, Log};
 use thalweg_runtime::blocking;
 
@@ -75,6 +75,10 @@ async fn append(engine: &Engine, log: &Arc<Log>, batches: Bytes, epoch: LeaderEp
     }
     let now = engine.clock.steady();
     with_log(log, move |log| match log.append_as_follower(&batches, epoch, now) {
+        Ok(_) if log.message_ids_end() > Offset::ZERO => {
+            log.expect_message_ids(log.log_end_offset())?;
+            Ok(true)
+        }
         Ok(_) => Ok(true),
         Err(error @ (AppendError::Storage(_) | AppendError::Fenced(_))) => Err(error),
         Err(_) => Ok(false),

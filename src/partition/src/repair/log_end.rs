@@ -10,12 +10,14 @@ use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::Partition;
 use crate::tier::{continues_tier, start_at_tier};
+use crate::{deleted_ids, errors};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{BrokerId, LeaderEpoch, Offset};
 use thalweg_log::producer_state::DeletedDelivery;
-use thalweg_log::{Log, ReadError};
+use thalweg_log::{Log, ReadError, StoredId};
+use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
 use tokio::time::Instant;
@@ -54,9 +56,15 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
     let tier = partition.tier_state();
     loop {
         if let Some(tier) = tier.filter(|tier| !continues_tier(log, tier))
-            && let Err(error) =
-                start_at_tier(Arc::clone(&engine.replicas), Arc::clone(partition), epoch, tier.end, None)
-                    .await
+            && let Err(error) = start_at_tier(
+                Arc::clone(&engine.replicas),
+                Arc::clone(partition),
+                epoch,
+                tier.end,
+                None,
+                None,
+            )
+            .await
         {
             tracing::debug!(partition = %subject, %error, "the log cannot begin at the end of the object store yet");
             let message = format!(
@@ -120,6 +128,12 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
             engine.problems.set(ProblemKind::WaitingPartition, &subject, message, remedy);
             return false;
         }
+        if let Some((id, other)) = source_of_ids(&answers)
+            && let Err(error) = deleted_ids::restore(engine, partition, id, other, epoch).await
+        {
+            tracing::warn!(partition = %subject, broker = %id, %error, "the message ids could not be copied yet");
+            return false;
+        }
         if log.known_end() > log.log_end_offset() {
             report_loss(engine, partition);
         }
@@ -132,6 +146,14 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
             }
         };
     }
+}
+
+/// Of the replicas with message ids, the one with the most committed records.
+fn source_of_ids(
+    answers: &[(BrokerId, Result<internal::ReadReplicaResponse, ApiError>)],
+) -> Option<(BrokerId, &internal::ReadReplicaResponse)> {
+    let answered = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
+    answered.filter(|(_, answer)| answer.message_ids_end > 0).max_by_key(|(_, answer)| answer.high_watermark)
 }
 
 /// Reports records at the log's end that no replica has. New records get their offsets.
@@ -188,13 +210,14 @@ async fn copy_end(
         let known = Some(last_epoch).filter(|epoch| *epoch > LeaderEpoch::NONE);
         let answer = other_replicas::read(engine, partition, id, from, known, CHUNK_BYTES).await;
         let answer = answer.map_err(|error| error.to_string())?;
+        let ids = skipped_ids(engine, partition, id, &answer).await.map_err(|error| error.to_string())?;
         let (engine, partition, now) = (Arc::clone(engine), Arc::clone(partition), engine.clock.steady());
         let taken = blocking::run(move || {
             if let Some(at) = &answer.diverging {
                 let leaders = (LeaderEpoch(at.epoch), Offset(at.end_offset));
                 engine.replicas.keep_committed(&partition, leaders).map_err(|error| error.to_string())?;
             }
-            apply_answer(partition.log(), &answer, epoch, now)
+            apply_answer(partition.log(), &answer, ids, epoch, now)
         })
         .await
         .map_err(|error| error.to_string())?;
@@ -204,10 +227,27 @@ async fn copy_end(
     }
 }
 
+/// Prepares the log for the message ids of an answer. Returns those that it misses if it must start over.
+async fn skipped_ids(
+    engine: &Engine,
+    partition: &Partition,
+    id: BrokerId,
+    answer: &internal::ReadReplicaResponse,
+) -> Result<Vec<StoredId>, ApiError> {
+    let log = partition.log();
+    log.expect_message_ids(Offset(answer.message_ids_end)).map_err(|error| errors::of_storage(&error))?;
+    let start = Offset(answer.log_start_offset);
+    if log.log_end_offset() >= start {
+        return Ok(Vec::new());
+    }
+    deleted_ids::fetch(&other_replicas::OtherReplica::on(engine, id)?, partition, start).await
+}
+
 /// Applies one answer. Returns whether there may be more records.
 fn apply_answer(
     log: &Log,
     answer: &internal::ReadReplicaResponse,
+    skipped_ids: Vec<StoredId>,
     epoch: LeaderEpoch,
     now: thalweg_core::Timestamp,
 ) -> Result<bool, String> {
@@ -219,7 +259,8 @@ fn apply_answer(
     }
     let start = Offset(answer.log_start_offset);
     if before.log_end < start {
-        log.start_after_delivery(start, DeletedDelivery::decode(&answer.deleted_delivery), epoch)
+        let delivery = DeletedDelivery::decode(&answer.deleted_delivery);
+        log.with_deleted_ids(skipped_ids, epoch, || log.start_after_delivery(start, delivery, epoch))
             .map_err(to_text)?;
         return Ok(true);
     }

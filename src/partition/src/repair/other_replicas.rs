@@ -11,6 +11,7 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
 use tonic::Request;
+use tonic::transport::Channel;
 
 /// How long a replica may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +37,13 @@ pub async fn read(
     last_epoch: Option<LeaderEpoch>,
     max_bytes: u32,
 ) -> Result<internal::ReadReplicaResponse, ApiError> {
-    ask(engine, partition, id, offset, last_epoch, max_bytes, false).await
+    let request = internal::ReadReplicaRequest {
+        offset: offset.get(),
+        last_epoch: last_epoch.unwrap_or(LeaderEpoch::NONE).get(),
+        max_bytes,
+        ..Default::default()
+    };
+    OtherReplica::on(engine, id)?.ask(partition, request).await
 }
 
 /// Reads another replica's log from `offset` on, with what an upload needs to know about its transactions.
@@ -46,38 +53,56 @@ pub async fn read_for_upload(
     id: BrokerId,
     offset: Offset,
 ) -> Result<internal::ReadReplicaResponse, ApiError> {
-    ask(engine, partition, id, offset, None, u32::MAX, true).await
+    let request = internal::ReadReplicaRequest {
+        offset: offset.get(),
+        last_epoch: LeaderEpoch::NONE.get(),
+        max_bytes: u32::MAX,
+        is_for_upload: true,
+        ..Default::default()
+    };
+    OtherReplica::on(engine, id)?.ask(partition, request).await
 }
 
-async fn ask(
-    engine: &Arc<Engine>,
-    partition: &Partition,
-    id: BrokerId,
-    offset: Offset,
-    last_epoch: Option<LeaderEpoch>,
-    max_bytes: u32,
-    is_for_upload: bool,
-) -> Result<internal::ReadReplicaResponse, ApiError> {
-    let cluster_id = engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default();
-    let request = internal::ReadReplicaRequest {
-        cluster_id,
-        topic_id: partition.topic_id().0.to_vec().into(),
-        partition: partition.topic_partition().partition.get(),
-        offset: offset.get(),
-        last_epoch: last_epoch.unwrap_or(LeaderEpoch::NONE).get(),
-        max_bytes,
-        is_for_upload,
-    };
-    let channel = engine.connections.channel(&engine.metadata, id, Purpose::Calls)?;
-    let mut client =
-        ReplicationServiceClient::new(channel).max_decoding_message_size(super::serve::MAX_ANSWER_BYTES);
-    let mut request = Request::new(request);
-    request.set_timeout(ANSWER_TIMEOUT);
-    match tokio::time::timeout(ANSWER_TIMEOUT, client.read_replica(request)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => {
-            Err(ApiError::from_status(&status).unwrap_or_else(|| leader_unreachable(id, status.message())))
+/// A connection to the broker of another replica.
+#[derive(Debug, Clone)]
+pub struct OtherReplica {
+    pub broker: BrokerId,
+    pub cluster_id: String,
+    pub channel: Channel,
+}
+
+impl OtherReplica {
+    /// Uses the shared connection to a broker.
+    pub fn on(engine: &Engine, broker: BrokerId) -> Result<OtherReplica, ApiError> {
+        let cluster_id = engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default();
+        let channel = engine.connections.channel(&engine.metadata, broker, Purpose::Calls)?;
+        Ok(OtherReplica { broker, cluster_id, channel })
+    }
+
+    /// Names the cluster and the partition in a request, and sends it.
+    pub async fn ask(
+        &self,
+        partition: &Partition,
+        request: internal::ReadReplicaRequest,
+    ) -> Result<internal::ReadReplicaResponse, ApiError> {
+        let id = self.broker;
+        let request = internal::ReadReplicaRequest {
+            cluster_id: self.cluster_id.clone(),
+            topic_id: partition.topic_id().0.to_vec().into(),
+            partition: partition.topic_partition().partition.get(),
+            ..request
+        };
+        let mut client = ReplicationServiceClient::new(self.channel.clone())
+            .max_decoding_message_size(super::serve::MAX_ANSWER_BYTES);
+        let mut request = Request::new(request);
+        request.set_timeout(ANSWER_TIMEOUT);
+        match tokio::time::timeout(ANSWER_TIMEOUT, client.read_replica(request)).await {
+            Ok(Ok(answer)) => Ok(answer.into_inner()),
+            Ok(Err(status)) => {
+                Err(ApiError::from_status(&status)
+                    .unwrap_or_else(|| leader_unreachable(id, status.message())))
+            }
+            Err(_) => Err(leader_unreachable(id, "no answer in time")),
         }
-        Err(_) => Err(leader_unreachable(id, "no answer in time")),
     }
 }

@@ -7,7 +7,7 @@ use crate::replicas::Lookup;
 use std::sync::Arc;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_log::producer_state::DeletedDelivery;
-use thalweg_log::{Log, ReadBound};
+use thalweg_log::{Log, ReadBound, StoredId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
@@ -58,8 +58,16 @@ fn answer(
         last_epoch: at.last_epoch.unwrap_or(LeaderEpoch::NONE).get(),
         high_watermark: log.high_watermark().get(),
         next_offset: request.offset,
+        message_ids_end: log.message_ids_end().get(),
         ..Default::default()
     };
+    if request.message_ids_before > request.offset.max(0) {
+        let page = log.read_message_ids(Offset(request.offset)..Offset(request.message_ids_before));
+        let page = page.map_err(|error| errors::of_storage(&error))?;
+        answer.message_ids = StoredId::encode_all(&page.ids);
+        answer.next_offset = page.next.get();
+        return Ok(answer);
+    }
     let (offset, last_epoch) = (Offset(request.offset), LeaderEpoch(request.last_epoch));
     if last_epoch > LeaderEpoch::NONE {
         match log.epoch_end_offset(last_epoch) {
@@ -101,5 +109,7 @@ fn answer(
     answer.last_stable_offset = read.last_stable_offset.get();
     answer.aborted = thalweg_tier::encode_aborted(&read.aborted).into();
     answer.record_batches = read.data;
+    // The read may have found newer records.
+    answer.message_ids_end = log.message_ids_end().get();
     Ok(answer)
 }

@@ -1,6 +1,8 @@
 //! Begins a log at the end of the records in the object store.
 
 use super::work::STARTING;
+use crate::deleted_ids;
+use crate::repair::other_replicas::OtherReplica;
 use crate::replicas::{Partition, ReplicaManager};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -11,13 +13,14 @@ use thalweg_tier::{Manifest, TierError};
 
 /// Replaces the log by an empty one that begins where the store ends, at `least` or later. The log must follow in `epoch`.
 /// Committed records that differ from those in the store are set aside. `delivery` is used if the store has no state of the
-/// producers.
+/// producers. The message ids of the skipped records are copied from the `leader`, if there is another one.
 pub(crate) async fn start_at_tier(
     replicas: Arc<ReplicaManager>,
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     least: Offset,
     delivery: Option<DeletedDelivery>,
+    leader: Option<OtherReplica>,
 ) -> Result<(), TierError> {
     let state = partition.tier_state().filter(|state| state.end >= least);
     let state = state
@@ -31,6 +34,11 @@ pub(crate) async fn start_at_tier(
         false => (None, Bytes::new()),
     };
     let producers = delivery.filter(|_| producers.is_empty()).map_or(producers, |only| only.encode().into());
+    let ids = match leader {
+        Some(leader) => deleted_ids::fetch(&leader, &partition, state.end).await,
+        None => Ok(Vec::new()),
+    };
+    let ids = ids.map_err(|error| TierError::Unavailable(error.to_string()))?;
     let started = blocking::run(move || {
         let log = partition.log();
         if let Some((own, manifest)) = log.position().last_epoch.zip(manifest) {
@@ -39,7 +47,7 @@ pub(crate) async fn start_at_tier(
                 epochs.latest().and_then(|latest| epochs.end_offset_for(own.min(latest.epoch), state.end));
             common.map_or(Ok(()), |common| replicas.keep_committed(&partition, common))?;
         }
-        log.start_with_producers(state.end, &producers, epoch)?;
+        log.with_deleted_ids(ids, epoch, || log.start_with_producers(state.end, &producers, epoch))?;
         tracing::info!(partition = %partition.topic_partition(), start = %state.end, "the log begins at the end of the object store");
         Ok(())
     });

@@ -5,6 +5,7 @@ use super::failures::ReportedFailures;
 use super::leader::Leader;
 use super::work::{OF_REPLICA, RELEASING, STARTING, UPLOADING};
 use super::{BrokerTier, continues_tier};
+use crate::deleted_ids;
 use crate::engine::Engine;
 use crate::replicas::{Lookup, Partition};
 use futures_util::future::BoxFuture;
@@ -219,7 +220,7 @@ pub(super) async fn release_local(
     if planted(Bug::EarlyLocalDeletion) {
         log.set_uploaded_end(log.high_watermark());
     }
-    state.inspect(|state| log.raise_log_start(state.start));
+    state.inspect(|state| deleted_ids::raise_log_start(&log, state.start, false));
     if partition.uses_tier() && log.size_bytes() > 0 {
         let now = engine.clock.latest();
         blocking::run(move || log.apply_retention(now)).await?.map_err(TierError::from)?;

@@ -62,7 +62,7 @@ impl AdminService for FakeController {
             seed: 0,
         }))?;
         let topic = Some(v1::Topic { name: request.topic, ..Default::default() });
-        Ok(Answer::new(v1::CreatePartitionsResponse { topic, metadata_version }))
+        Ok(Answer::new(v1::CreatePartitionsResponse { topic, metadata_version, warnings: Vec::new() }))
     }
 
     async fn alter_configs(

@@ -3,6 +3,8 @@
 
 use super::inbound::Received;
 use super::stream_state::{AppendedBatches, Failure, Repair};
+use crate::deleted_ids;
+use crate::repair::other_replicas::OtherReplica;
 use crate::replicas::{LeaderContact, Partition, ReplicaManager};
 use crate::tier::start_at_tier;
 use bytes::Bytes;
@@ -21,6 +23,8 @@ pub fn apply(
     now: Timestamp,
 ) -> Result<Option<AppendedBatches>, AppendError> {
     let (log, news, bytes) = (partition.log(), &received.news, received.bytes());
+    let ids_end = news.end.as_ref().map_or(0, |end| end.message_ids_end).max(news.message_ids_end);
+    log.expect_message_ids(Offset(ids_end))?;
     let took = if bytes == 0 {
         None
     } else {
@@ -39,11 +43,11 @@ pub fn apply(
     if partition.following().is_some_and(|role| role.leader_epoch == epoch) {
         partition.followed(Offset(news.high_watermark));
         log.note_leaders_end(Offset(news.high_watermark));
-        log.raise_log_start(Offset(news.log_start_offset));
         // The own high watermark is lower if committed records are missing here.
         let is_in_step = log.high_watermark().get() == news.high_watermark
             && !news.is_high_watermark_unknown
             && news.end.is_none();
+        deleted_ids::raise_log_start(log, Offset(news.log_start_offset), is_in_step);
         partition.set_in_step(is_in_step.then_some((epoch, contact)));
     }
     Ok(took)
@@ -95,6 +99,7 @@ pub async fn repair(
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     repair: Repair,
+    leader: OtherReplica,
 ) -> Result<bool, Failure> {
     let log = Arc::clone(partition.log());
     let (before, name) = (log.position(), log.topic_partition());
@@ -115,11 +120,17 @@ pub async fn repair(
                 partition = %name, end = %before.log_end, leaders_start = %at,
                 "the leader has deleted records that this log needs; starting again at the leader's log start"
             );
-            blocking::run(move || partition.log().start_after_delivery(at, delivery, epoch)).await
+            let ids = deleted_ids::fetch(&leader, &partition, at).await;
+            let ids = ids.map_err(|error| failed(&error, Failure::Later))?;
+            let start_over = move || {
+                let log = partition.log();
+                log.with_deleted_ids(ids, epoch, || log.start_after_delivery(at, delivery, epoch))
+            };
+            blocking::run(start_over).await
         }
         Repair::StartAtTier(end, delivery) => {
             // In its own task, so that it gives back its turn at the store while the stream is not connected.
-            match tokio::spawn(start_at_tier(replicas, partition, epoch, end, delivery)).await {
+            match tokio::spawn(start_at_tier(replicas, partition, epoch, end, delivery, Some(leader))).await {
                 Ok(Err(error)) => return Err(failed(&error, Failure::Later)),
                 started => started.map(|_| Ok(end)),
             }

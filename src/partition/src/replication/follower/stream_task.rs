@@ -8,6 +8,7 @@ use super::request::Followed;
 use super::stream_state::{Class, End, Failure, Repair, StreamState};
 use super::throttle::Throttle;
 use crate::mailbox::Mailbox;
+use crate::repair::other_replicas::OtherReplica;
 use crate::replicas::{LeaderContact, Partition, Registration, Waiter};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -95,6 +96,8 @@ pub(super) struct StreamTask {
     // Repairs that need the object store. They must not hold up the others.
     starts: FuturesUnordered<Repairing>,
     to_repair: VecDeque<(u32, LeaderEpoch, Repair)>,
+    /// The connection of the open stream, which repairs use too.
+    connection: Option<OtherReplica>,
 }
 
 struct FollowedPartition {
@@ -153,6 +156,7 @@ impl StreamTask {
             repairs: FuturesUnordered::new(),
             starts: FuturesUnordered::new(),
             to_repair: VecDeque::new(),
+            connection: None,
         }
     }
 
@@ -175,6 +179,7 @@ impl StreamTask {
             let mut heard = false;
             let ended = self.serve(&shutdown, &mut heard).await;
             self.stream.closed();
+            self.connection = None;
             std::mem::replace(&mut self.contact, LeaderContact::new()).close();
             if heard {
                 failures = 0;
@@ -268,6 +273,8 @@ impl StreamTask {
             leader_id: self.leader.get(),
         };
         let channel = dialer.channel(&leader.internal_endpoint.to_string())?;
+        let cluster_id = hello.cluster_id.clone();
+        self.connection = Some(OtherReplica { broker: self.leader, cluster_id, channel: channel.clone() });
         let (requests, outbound) = mpsc::channel(OUTBOUND);
         self.stream.opened();
         let first = ReplicateRequest { hello: Some(hello), ..self.next_request(Instant::now()) };
@@ -491,13 +498,14 @@ impl StreamTask {
     /// continue.
     fn begin_repairs(&mut self) {
         while self.repairs.len() < REPAIRS_AT_ONCE
+            && let Some(leader) = &self.connection
             && let Some((key, epoch, repair)) = self.to_repair.pop_front()
         {
             let Some(followed) = self.followed.get(&key) else { continue };
             let (replicas, partition) =
                 (Arc::clone(&self.shared.seams.replicas), Arc::clone(&followed.partition));
-            let work =
-                apply::repair(replicas, partition, epoch, repair).map(move |result| (key, epoch, result));
+            let work = apply::repair(replicas, partition, epoch, repair, leader.clone())
+                .map(move |result| (key, epoch, result));
             let running =
                 if matches!(repair, Repair::StartAtTier(..)) { &self.starts } else { &self.repairs };
             running.push(Box::pin(work));

@@ -255,7 +255,8 @@ pub fn end_of(partition: &Partition, reason: Reason) -> internal::PartitionEnd {
         _ => None,
     };
     let deleted_delivery = delivery.map(DeletedDelivery::encode).unwrap_or_default().into();
-    internal::PartitionEnd { reason: Some(reason), deleted_delivery }
+    let message_ids_end = partition.log().message_ids_end().get();
+    internal::PartitionEnd { reason: Some(reason), deleted_delivery, message_ids_end }
 }
 
 /// The end of a slot with an error.

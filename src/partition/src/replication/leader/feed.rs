@@ -472,6 +472,7 @@ impl Followed {
             high_watermark: high_watermark.get(),
             log_start_offset: log_start.get(),
             is_high_watermark_unknown: high_watermark < self.registration.partition().epoch_start(),
+            message_ids_end: self.registration.partition().log().message_ids_end().get(),
             ..Default::default()
         };
         FollowerMessage::new(news, batches)
