@@ -248,4 +248,5 @@ async fn a_write_to_several_leaders_is_refused_whole_and_needs_no_coordinator_fo
         Some(decoded(cluster.cli(&[]), "t").text()).filter(|text| text.lines().count() == 43)
     });
     assert!(lines.lines().all(|line| serde_json::from_str::<Value>(line).unwrap()["note"] == "a"));
+    cluster.cli(&["produce", "t", "--encode"]).input(r#"{"id": 1}"#).run().ok();
 }

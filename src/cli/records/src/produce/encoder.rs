@@ -53,9 +53,14 @@ impl Encoder {
     pub async fn value_schema(&self, version: Option<i32>) -> Result<Option<proto::Schema>, CliError> {
         let [_, Some(encoder)] = &self.encoders else { return Ok(None) };
         let subject = encoder.subject().to_owned();
-        let request = proto::GetSchemaVersionRequest { subject, version, ..Default::default() };
-        match self.admin.get_schema_version(&request).await {
-            Ok(response) => Ok(response.version.and_then(|version| version.schema)),
+        // Unlike GetSchemaVersion, these two calls need no coordinator for a known schema.
+        let found = async {
+            let request = proto::EncodeValuesRequest { subject, version, ..Default::default() };
+            let id = self.admin.encode_values(&request).await?.id;
+            self.admin.get_schema(&proto::GetSchemaRequest { id, ..Default::default() }).await
+        };
+        match found.await {
+            Ok(response) => Ok(response.schema),
             Err(error) if error.retriable() => Err(schema_error(error)),
             Err(_) => Ok(None),
         }
