@@ -100,6 +100,9 @@ impl Import<'_> {
             self.check_unused(&key)?;
         }
         self.check_writable(subject)?;
+        if present.is_some() && !is_deleted {
+            warnings.push("it is deleted here but not in the source, so the import restores it".to_owned());
+        }
         if state.contradicts(id, &stored) {
             warnings.push(format!(
                 "the id {id} belonged to a deleted schema, whose records will be read with this one"
@@ -177,7 +180,16 @@ impl Import<'_> {
         self.check_writable(subject)?;
         let records = vec![Key::Settings(subject.into()).set(&after)];
         self.draft.state.check_room(&records)?;
-        Ok(v1::ImportResult { is_copied: true, added_bytes: self.add(records)?, ..Default::default() })
+        let mut warnings = Vec::new();
+        if merged(before, set) != after {
+            warnings.push(format!("the import replaces what is set here by: {}", settings_text(&set)));
+        }
+        Ok(v1::ImportResult {
+            is_copied: true,
+            added_bytes: self.add(records)?,
+            warnings,
+            ..Default::default()
+        })
     }
 
     /// A read-only registry takes imports from a caller who could change its mode, so that it can stay closed to

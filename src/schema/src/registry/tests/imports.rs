@@ -42,8 +42,21 @@ fn a_dry_run_has_the_results_of_the_import_and_a_repetition_changes_nothing() {
     let added_bytes: u64 = planned.unwrap().iter().map(|one| one.added_bytes).sum();
     assert_eq!(added_bytes, registry.now.totals().bytes as u64);
     assert!(registry.now.import(&request, ALL).unwrap().records.is_empty());
-    assert!(registry.import_one(user).is_copied);
+    let restored = registry.import_one(user);
+    assert!(restored.is_copied && restored.warnings[0].contains("deleted here"));
     assert_eq!(registry.versions(false).len(), 2);
+}
+
+#[test]
+fn an_import_warns_only_of_the_settings_that_it_replaces() {
+    let mut registry = Logged::default();
+    registry.configure("changed", Compatibility::None, SubjectMode::Unspecified).unwrap();
+    let full = v1::SubjectSettings { compatibility: Compatibility::Full.into(), ..Default::default() };
+    for (subject, warnings) in [("new", 0), ("changed", 1)] {
+        let settings = vec![v1::ImportedSettings { subject: subject.into(), settings: Some(full) }];
+        let request = v1::ImportSchemasRequest { settings, ..Default::default() };
+        assert_eq!(registry.now.import(&request, ALL).unwrap().answer.settings[0].warnings.len(), warnings);
+    }
 }
 
 #[test]
