@@ -19,7 +19,10 @@ func messageIndexes(file *descriptorpb.FileDescriptorProto) map[string][][]byte 
 	walk = func(messages []*descriptorpb.DescriptorProto, scope string, depth int64, outer []byte, countsMaps bool) {
 		index := int64(0)
 		for _, message := range messages {
-			if !countsMaps && message.GetOptions().GetMapEntry() {
+			if message.GetOptions().GetMapEntry() {
+				if countsMaps {
+					index++
+				}
 				continue
 			}
 			name, path := scope+message.GetName(), binary.AppendVarint(slices.Clone(outer), index)
@@ -42,7 +45,16 @@ func readMessage(data []byte, indexes map[string][][]byte, message proto.Message
 	isPrefix := func(form []byte) bool { return bytes.HasPrefix(data, form) }
 	forms := indexes[string(proto.MessageName(message))]
 	if at := slices.IndexFunc(forms, isPrefix); at >= 0 {
-		return proto.Unmarshal(data[len(forms[at]):], message)
+		err := proto.Unmarshal(data[len(forms[at]):], message)
+		// After a map, the same indexes can name another message. Then the data must fit.
+		if at > 0 && len(message.ProtoReflect().GetUnknown()) > 0 {
+			for name, other := range indexes {
+				if isPrefix(other[0]) {
+					return fmt.Errorf("it is no message %s, but may be %s", proto.MessageName(message), name)
+				}
+			}
+		}
+		return err
 	}
 	// No field has the number 0, so the first byte of a message is at least 8.
 	isBare := len(data) == 0 || data[0] >= 8

@@ -225,15 +225,26 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 		return &Error{Code: "INVALID_REQUEST", Message: "subject " + key.subject + " has Protobuf, so the value must be a message"}
 	case format != pb.SchemaFormat_SCHEMA_FORMAT_JSON:
 		return c.compile(entry, c.avro, version.Schema)
-	case c.json != nil:
-		if err = c.compile(entry, c.json, version.Schema); err == nil || err.Code != "INVALID_SCHEMA" {
+	default:
+		return c.loadJSONEncoder(entry, key.subject, version.Schema)
+	}
+	return nil
+}
+
+// loadJSONEncoder uses the client's JSON codec, if there is one that can use the schema.
+func (c *Client) loadJSONEncoder(entry *schemaEntry, subject string, schema *pb.Schema) *Error {
+	encode := json.Marshal
+	if c.json != nil {
+		switch err := c.compile(entry, c.json, schema); {
+		case err == nil:
+			encode = entry.encode
+		case err.Code == "INVALID_SCHEMA":
+			c.log.Warn("JSON values are sent unchecked", "subject", subject, "error", err)
+		default:
 			return err
 		}
-		c.log.Warn("JSON values are sent unchecked", "subject", key.subject, "error", err)
-		entry.encode = json.Marshal
-	default:
-		entry.encode = json.Marshal
 	}
+	entry.encode = refusingInvalidText(encode)
 	return nil
 }
 
@@ -256,7 +267,7 @@ func (c *Client) loadDecoder(entry *schemaEntry, name []byte) *Error {
 		}
 		indexes = messageIndexes(&file)
 	case pb.SchemaFormat_SCHEMA_FORMAT_JSON:
-		entry.decode = json.Unmarshal
+		entry.decode = unmarshalJSON
 	default:
 		if err := c.compile(entry, c.avro, found.Schema); err != nil {
 			return err

@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -123,5 +125,35 @@ func TestDoubtfulSchemasGiveWarnings(t *testing.T) {
 	must(t, err)
 	if text := log.String(); !strings.Contains(text, "the registry warns") || !strings.Contains(text, "unchecked") {
 		t.Fatal(text)
+	}
+}
+
+func TestJSONValuesAreExactOrRefused(t *testing.T) {
+	type holder struct{ A any }
+	client, subject, schema := connect(t), rand.Text(), &Schema{Format: "json", Text: `{"type":"object"}`}
+	sent := map[string]holder{"x": {[]any{json.Number("-9007199254740993"), 1.0, float64(1 << 60), `\ufffd\ud800`, nil}}}
+	data, err := client.Encode(t.Context(), subject, sent, schema)
+	must(t, err)
+	var read map[string]holder
+	if must(t, client.Decode(t.Context(), &Record{Value: data}, &read)); !reflect.DeepEqual(read, sent) {
+		t.Fatalf("%#v", read)
+	}
+	for _, value := range []any{"\xff", map[string]int{"\xff": 1}} {
+		if _, err := client.Encode(t.Context(), subject, holder{value}, schema); !strings.Contains(fmt.Sprint(err), "value.A") {
+			t.Error(value, err)
+		}
+	}
+	for text, isValid := range map[string]bool{`"\ud83d\uDE00"`: true, `"\ud83d"`: false, "\"\xff\"": false, "9007199254740993 1": false} {
+		if err := unmarshalJSON([]byte(text), new(any)); (err == nil) != isValid {
+			t.Error(text, err)
+		}
+	}
+}
+
+func TestAnIndexThatTwoMessagesShareNeedsDataThatFits(t *testing.T) {
+	indexes := map[string][][]byte{"A": {{4, 0, 2}, {4, 0, 0}}, "google.protobuf.BoolValue": {{4, 0, 4}, {4, 0, 2}}}
+	must(t, readMessage([]byte{4, 0, 2, 8, 1}, indexes, &wrapperspb.BoolValue{}))
+	if readMessage([]byte{4, 0, 2, 16, 1}, indexes, &wrapperspb.BoolValue{}) == nil {
+		t.Fatal("another message was read")
 	}
 }

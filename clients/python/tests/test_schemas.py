@@ -14,7 +14,7 @@ from google.protobuf.wrappers_pb2 import DoubleValue, FloatValue
 import thalweg
 import thalweg.aio
 from thalweg import Schema
-from thalweg._formats import avro, json_encoder, message_indexes
+from thalweg._formats import avro, json_encoder, message_indexes, read_message
 from thalweg.testing import make_record
 from thalweg.v1.producer_pb2 import ProduceRequest, ProduceResponse
 from thalweg.v1.schema_pb2 import GetSchemaVersionRequest
@@ -119,6 +119,13 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
         file = FileDescriptorProto(message_type=[{"name": "A"}, {"name": "B", "nested_type": nested}])
         found = message_indexes(file.SerializeToString())
         self.assertEqual((found["A"][0], found["B.C"]), (b"\0", [b"\4\2\2", b"\4\2\0"]))
+
+    async def test_an_index_that_two_messages_share_needs_data_that_fits(self) -> None:
+        indexes = {"A": [b"\4\0\2", b"\4\0\0"], "google.protobuf.DoubleValue": [b"\4\0\4", b"\4\0\2"]}
+        sent = DoubleValue(value=1)
+        self.assertEqual(read_message(b"\4\0\2" + sent.SerializeToString(), indexes, DoubleValue), sent)
+        with self.assertRaisesRegex(ValueError, "is no message"):
+            read_message(b"\4\0\2" + FloatValue(value=1).SerializeToString(), indexes, DoubleValue)
 
     async def test_a_record_that_its_topic_refuses_fails_alone(self):
         self.client.create_topic(self.topic, partitions=1, configs={"value.schema.validation": "full"})

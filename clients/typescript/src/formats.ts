@@ -1,9 +1,12 @@
 // The payloads of Avro, JSON and Protobuf. The optional packages are imported at their first use.
 
-import { type DescMessage, fromBinary, type Message } from "@bufbuild/protobuf";
+import { type DescMessage, fromBinary, type Message, toBinary } from "@bufbuild/protobuf";
 import type { DescriptorProto, FileDescriptorProto } from "@bufbuild/protobuf/wkt";
 import type { Logger } from "./connection.js";
 import { ThalwegError } from "./error.js";
+import { exactTypes } from "./exact-avro.js";
+import { toJson } from "./exact-json.js";
+import { checkPlainData } from "./exact-values.js";
 
 /** Writes the payload of a value. */
 export type Encode = (value: unknown) => Uint8Array;
@@ -13,6 +16,9 @@ export type Decode = (payload: Buffer) => unknown;
 export type Resolve = (name: string, text: string, address: string) => string;
 /** Gets the names and texts of the schemas that a schema uses. Each comes after those that it uses. */
 export type References = (resolve: Resolve) => AsyncIterable<[name: string, text: string]>;
+
+/** Stands for a stored Avro value that JavaScript cannot hold. No type accepts it, so validation finds its field. */
+const UNREADABLE = Symbol("unreadable");
 
 /** Imports a package if it is installed. The name is a variable, so that bundlers do not need the package. */
 async function optional<Module>(name: string): Promise<Module | undefined> {
@@ -44,30 +50,33 @@ function withValidNames<Schema>(schema: Schema): Schema {
 export async function avro(text: string, references: References): Promise<[Encode, Decode]> {
   const avsc = await optional<typeof import("avsc")>("avsc");
   if (!avsc) throw new ThalwegError("UNSUPPORTED", "Avro needs the package avsc; install it");
-  /** avsc would write a number that is too large as infinity. */
-  class Float extends avsc.types.FloatType {
-    _check(value: unknown, _flags: number, hook?: (value: unknown, type: unknown) => void): boolean {
-      const fits = typeof value === "number" && Number.isFinite(value) === Number.isFinite(Math.fround(value));
-      if (!fits) hook?.(value, this);
-      return fits;
-    }
-  }
-  const typeHook = (schema: unknown) =>
-    schema === "float" || (schema as { type?: unknown } | null)?.type === "float" ? new Float() : undefined;
+  let isUnreadable = false;
+  const typeHook = exactTypes(avsc, () => {
+    isUnreadable = true;
+    return UNREADABLE;
+  });
   const options = { registry: {}, omitRecordMethods: true, typeHook };
   for await (const [, used] of references((name) => name))
     avsc.Type.forSchema(withValidNames(JSON.parse(used)), options);
   const type = avsc.Type.forSchema(withValidNames(JSON.parse(text)), options);
   // Confluent's serializers write no length if the whole schema is `bytes`.
   const isBare = type.typeName === "bytes";
-  const errorHook = (path: string[], _value: unknown, expected: unknown): never => {
-    throw new Error(`${["value", ...path].join(".")} must be ${expected}`);
+  const errorHook = (path: string[], value: unknown, expected: unknown): never => {
+    const rule = value === UNREADABLE ? "a safe integer or valid UTF-8" : expected;
+    throw new Error(`${["value", ...path].join(".")} must be ${rule}`);
   };
   const encode: Encode = (value) => {
     type.isValid(value, { errorHook, noUndeclaredFields: true });
+    checkPlainData(value, "value");
     return isBare ? (value as Buffer) : type.toBuffer(value);
   };
-  return [encode, (payload) => (isBare ? payload : type.fromBuffer(payload))];
+  const decode: Decode = (payload) => {
+    isUnreadable = false;
+    const value: unknown = isBare ? payload : type.fromBuffer(payload);
+    if (isUnreadable) type.isValid(value, { errorHook });
+    return value;
+  };
+  return [encode, decode];
 }
 
 /** Returns the function that writes JSON. It checks each value if ajv is installed, and can use the schema. */
@@ -77,7 +86,7 @@ export async function jsonEncoder(text: string, references: References, log: Log
     log.warn(`JSON values are sent unchecked, because ajv cannot use the schema: ${cause}`);
     return undefined;
   });
-  return checking ?? ((value) => Buffer.from(JSON.stringify(value)));
+  return checking ?? ((value) => Buffer.from(toJson(value)));
 }
 
 /** Like the registry, this also takes a pattern that is valid only without the flag `u`. */
@@ -118,7 +127,7 @@ async function checkingEncoder(text: string, references: References): Promise<En
   for await (const [name, used] of references(resolve)) ajv.addSchema(JSON.parse(used), name);
   const fits = ajv.compile(schema);
   return (value) => {
-    const json = JSON.stringify(value);
+    const json = toJson(value);
     if (!fits(JSON.parse(json))) throw new Error(ajv.errorsText(fits.errors, { dataVar: "value" }));
     return Buffer.from(json);
   };
@@ -132,6 +141,7 @@ export function messageIndexes(file: FileDescriptorProto): Map<string, Buffer[]>
   const found = new Map<string, Buffer[]>();
   const walk = (messages: DescriptorProto[], scope: string, outer: number[], countsMaps: boolean): void => {
     for (const [index, message] of messages.filter((one) => countsMaps || !one.options?.mapEntry).entries()) {
+      if (message.options?.mapEntry) continue;
       const [name, path] = [scope + message.name, [...outer, index]];
       const forms = found.get(name) ?? (String(path) === "0" ? [Buffer.of(0)] : []);
       found.set(name, [...forms, Buffer.from([path.length, ...path].flatMap((number) => varint(2 * number)))]);
@@ -148,7 +158,12 @@ export function readMessage(data: Buffer, indexes: Map<string, Buffer[]>, type: 
   const isPrefix = (form: Buffer): boolean => form.equals(data.subarray(0, form.length));
   const forms = indexes.get(name) ?? [];
   const form = forms.find(isPrefix);
-  if (form) return fromBinary(type, data.subarray(form.length));
+  if (form) {
+    const message = fromBinary(type, data.subarray(form.length));
+    // After a map, the same indexes can name another message. Then the data must fit.
+    const isShared = form !== forms[0] && [...indexes.values()].some(([first]) => first?.equals(form));
+    if (!isShared || explains(type, message, data.subarray(form.length))) return message;
+  }
   const isFirst = forms[0]?.[0] === 0;
   // No field has the number 0, so the first byte of a message is at least 8.
   const mayBeBare = (data[0] ?? 8) >= 8;
@@ -157,6 +172,11 @@ export function readMessage(data: Buffer, indexes: Map<string, Buffer[]>, type: 
     if (indexes.size === 1 || !message.$unknown?.length) return message;
   }
   throw new Error(`it is no message ${name}`);
+}
+
+/** Returns true if the known fields give the payload's bytes, in any order. protobuf-es does not check wire types. */
+function explains(type: DescMessage, message: Message, payload: Buffer): boolean {
+  return Buffer.compare(toBinary(type, message, { writeUnknownFields: false }).sort(), payload.toSorted()) === 0;
 }
 
 function varint(number: number): number[] {

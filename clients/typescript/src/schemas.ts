@@ -12,6 +12,8 @@ import {
 import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import type { Connection } from "./connection.js";
 import { ThalwegError } from "./error.js";
+import { fromJson } from "./exact-json.js";
+import { checkProtobuf } from "./exact-protobuf.js";
 import {
   avro,
   type Decode,
@@ -136,6 +138,7 @@ export class Schemas {
       encode = (value) => {
         const name = (value as { $typeName?: string }).$typeName ?? schema.typeName;
         if (typeof value !== "object" || name !== schema.typeName) throw new Error(`it is no ${schema.typeName}`);
+        checkProtobuf(schema, value);
         return toBinary(schema, create(schema, value as MessageInitShape<DescMessage>));
       };
     } else {
@@ -169,7 +172,7 @@ export class Schemas {
     if (stored.format === SchemaFormat.PROTOBUF) {
       indexes = messageIndexes(fromBinary(FileDescriptorProtoSchema, Buffer.from(stored.text, "base64")));
     } else if (stored.format === SchemaFormat.JSON) {
-      plain = (payload) => JSON.parse(payload.toString());
+      plain = fromJson;
     } else {
       plain = (await avro(stored.text, this.#references(stored)))[1];
     }

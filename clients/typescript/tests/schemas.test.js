@@ -3,13 +3,14 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
-import { create, toBinary } from "@bufbuild/protobuf";
+import { create, fromJson, toBinary } from "@bufbuild/protobuf";
+import * as wkt from "@bufbuild/protobuf/wkt";
 import { DoubleValueSchema, FloatValueSchema } from "@bufbuild/protobuf/wkt";
 import { Client } from "thalweg";
 import { makeRecord } from "thalweg/testing";
 import { ProduceRequestSchema, ProduceResponseSchema } from "thalweg/v1/producer";
 import { SchemaService } from "thalweg/v1/schema";
-import { avro as avroCodec, jsonEncoder, messageIndexes } from "../dist/formats.js";
+import { avro as avroCodec, jsonEncoder, messageIndexes, readMessage } from "../dist/formats.js";
 
 assert(process.env.THALWEG_BOOTSTRAP, "THALWEG_BOOTSTRAP must name a server for tests");
 const client = new Client();
@@ -127,4 +128,73 @@ test("Avro is read with the names that an imported schema can have", async () =>
   const schema = { type: "record", name: "Row", namespace: "my-db.1", fields };
   const [, read] = await avroCodec(JSON.stringify(schema), () => []);
   assert.equal(JSON.stringify(read(Buffer.of(2, 0))), '{"next":{"next":null}}');
+});
+
+const avroField = (type) =>
+  avroCodec(JSON.stringify({ type: "record", name: "R", fields: [{ name: "a", type }] }), () => []);
+
+test("an Avro long keeps its sign, or is refused", async () => {
+  const [write, read] = await avroField(["null", "long"]);
+  for (const a of [0, -1, 64, -65, -(2 ** 52) - 1, -(2 ** 52) - 2, 1 - 2 ** 53, 2 ** 53 - 1]) {
+    assert.equal(read(write({ a })).a, a);
+  }
+  assert.equal(write({ a: -(2 ** 52) - 1 }).toString("hex"), "028180808080808010");
+  assert.throws(() => write({ a: 2 ** 53 }), /value.a .*safe integer/);
+  assert.throws(() => read(Buffer.from("028280808080808020", "hex")), /value.a .*safe integer/);
+});
+
+test("Avro maps and strings are exact, or refused", async () => {
+  const [write, read] = await avroField({ type: "map", values: "string" });
+  const a = JSON.parse('{"__proto__": "😀\ufffd", "": ""}');
+  assert.deepEqual(read(write({ a })).a, a);
+  for (const a of [new Map([["x", "y"]]), new Set("x"), new Date(), { x: "\ud800" }, { "\ud800": "" }]) {
+    assert.throws(() => write({ a }), /value.a/);
+  }
+  for (const hex of ["0202ff0000", "020002ff00"]) assert.throws(() => read(Buffer.from(hex, "hex")), /value.a/);
+});
+
+test("JSON values are exact, or refused", async () => {
+  const subject = randomUUID();
+  const encode = (a) => client.encode(subject, { a }, { format: "json", text: '{"type":"object"}' });
+  for (const a of [NaN, -Infinity, new Map([["x", 1]]), new Set([1]), [undefined], new Date(NaN)]) {
+    await assert.rejects(encode(a), /INVALID_RECORD.*value.a/);
+  }
+  const a = [9007199254740993n, -9007199254740993n, 1, 0.1 + 0.2, 2 ** 60, 1e300, '" 9007199254740993', "\ud800", null];
+  const data = await encode(a);
+  assert.match(String(data), /\[9007199254740993,/);
+  assert.deepEqual(await decode(data), { a });
+  assert.deepEqual(await decode(await encode({ b: undefined, c: new Date(0) })), { a: { c: new Date(0).toJSON() } });
+  for (const text of ['{"a":1e400}', '"\xff"']) {
+    await assert.rejects(decode(Buffer.concat([data.subarray(0, 5), Buffer.from(text, "latin1")])), /too large|UTF-8/);
+  }
+});
+
+test("Protobuf values are not dropped or coerced", async () => {
+  for (const [type, value] of [
+    [wkt.SourceContextSchema, { file_name: "x" }],
+    [wkt.TypeSchema, { fields: [{ typo: 1 }] }],
+    [wkt.BoolValueSchema, { value: "false" }],
+    [wkt.StringValueSchema, { value: { a: 1 } }],
+    [wkt.StringValueSchema, { value: "\ud800" }],
+    [wkt.BytesValueSchema, { value: [256] }],
+    [wkt.DoubleValueSchema, { value: "x" }],
+    [wkt.FieldMaskSchema, { paths: new Set("x") }],
+    [wkt.StructSchema, { fields: new Map([["x", {}]]) }],
+    [wkt.ValueSchema, { kind: { boolValue: true } }],
+  ]) {
+    await assert.rejects(client.encode(randomUUID(), value, type), RegExp(`value.${Object.keys(value)}`));
+  }
+  await client.encode(randomUUID(), { seconds: "5", nanos: undefined }, wkt.DurationSchema);
+  await client.encode(randomUUID(), fromJson(wkt.StructSchema, { a: [1, null, { b: true }] }), wkt.StructSchema);
+});
+
+test("an index that two messages share needs data that fits", () => {
+  const indexes = new Map([
+    [FloatValueSchema.typeName, [Buffer.of(4, 0, 2), Buffer.of(4, 0, 0)]],
+    [DoubleValueSchema.typeName, [Buffer.of(4, 0, 4), Buffer.of(4, 0, 2)]],
+  ]);
+  const data = (type) => Buffer.of(4, 0, 2, ...toBinary(type, create(type, { value: 1 })));
+  assert.equal(readMessage(data(DoubleValueSchema), indexes, DoubleValueSchema).value, 1);
+  const text = Buffer.from("\x04\0\x02\n\x07seven b");
+  assert.throws(() => readMessage(text, indexes, DoubleValueSchema), /is no message/);
 });

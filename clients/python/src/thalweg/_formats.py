@@ -97,7 +97,8 @@ def message_indexes(descriptor: bytes) -> dict[str, list[bytes]]:
 
     def walk(messages: Iterable[DescriptorProto], scope: str, path: list[int]) -> Iterator[tuple[str, list[int]]]:
         for index, message in enumerate(one for one in messages if counts_maps or not one.options.map_entry):
-            yield scope + message.name, [*path, index]
+            if not message.options.map_entry:
+                yield scope + message.name, [*path, index]
             yield from walk(message.nested_type, f"{scope}{message.name}.", [*path, index])
 
     file = FileDescriptorProto.FromString(descriptor)
@@ -115,7 +116,11 @@ def read_message(data: bytes, indexes: dict[str, list[bytes]], kind: type[Messag
     forms = indexes.get(name, [])
     for form in forms:
         if data.startswith(form):
-            return kind.FromString(data[len(form) :])
+            message = kind.FromString(data[len(form) :])
+            # After a map, the same indexes can name another message. Then the data must fit.
+            is_shared = form != forms[0] and any(form == other[0] for other in indexes.values())
+            if not is_shared or not UnknownFieldSet(message):
+                return message
     # No field has the number 0, so the first byte of a message is at least 8.
     may_be_bare = not data or data[0] >= 8
     if may_be_bare and b"\0" in forms and not any(data.startswith(tuple(other)) for other in indexes.values()):
