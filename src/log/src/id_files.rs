@@ -87,6 +87,15 @@ impl IdFiles {
         Ok((ids, self.starts.range(offset.advance(1)..).next().copied()))
     }
 
+    /// The ids of all files, sorted by offset.
+    pub fn read_all(&self) -> Result<Vec<StoredId>, StorageError> {
+        let mut all = Vec::new();
+        for start in &self.starts {
+            all.extend(self.read(*start)?);
+        }
+        Ok(all)
+    }
+
     /// Replaces all ids from the offset `from` on. The change is stable when this returns.
     pub fn replace_from(&mut self, from: Offset, new: Vec<StoredId>) -> Result<(), StorageError> {
         while let Some(&start) = self.starts.range(from..).next_back() {

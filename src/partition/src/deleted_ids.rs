@@ -60,10 +60,6 @@ pub(crate) async fn restore(
     let log = Arc::clone(partition.log());
     log.expect_message_ids(Offset(other.message_ids_end))?;
     let start = log.log_start_offset();
-    let own = Arc::clone(&log);
-    if blocking::run(move || own.has_saved_ids()).await? {
-        return Ok(());
-    }
     let ids = fetch(&OtherReplica::on(engine, broker)?, partition, start).await?;
     if !ids.is_empty() {
         blocking::run(move || log.restore_deleted_ids(ids, epoch)).await??;

@@ -111,11 +111,6 @@ impl Log {
         self.message_ids_end() > self.log_start_offset()
     }
 
-    /// Whether the log has ids of deleted records. Blocks while ids are saved.
-    pub fn has_saved_ids(&self) -> bool {
-        !self.deleted_ids.files.lock().is_empty()
-    }
-
     /// Whether [`Log::read_message_ids`] may find anything below `before`. Does not block.
     pub fn may_have_message_ids_below(&self, before: Offset) -> bool {
         // In this order: ids are saved before the start passes them.
@@ -159,8 +154,18 @@ impl Log {
     }
 
     /// Adds the ids of another replica that are below the log's start. The log must follow in `epoch`.
-    pub fn restore_deleted_ids(&self, ids: Vec<StoredId>, epoch: LeaderEpoch) -> Result<(), ReadError> {
-        self.with_deleted_ids(ids, epoch, || Ok(self.log_start_offset())).map(drop)
+    pub fn restore_deleted_ids(&self, mut ids: Vec<StoredId>, epoch: LeaderEpoch) -> Result<(), ReadError> {
+        let mut files = self.deleted_ids.files.lock();
+        let _maintenance = self.maintenance.lock();
+        self.check_writable()?;
+        self.check_fence(&self.appender.lock(), epoch, LogMode::Following)?;
+        let own = files.read_all()?;
+        ids.retain(|id| own.binary_search_by_key(&id.offset, |own| own.offset).is_err());
+        let Some(first_missing) = ids.first().map(|id| id.offset) else { return Ok(()) };
+        ids.extend(own.into_iter().filter(|own| own.offset > first_missing));
+        ids.sort_by_key(|id| id.offset);
+        self.report_unsaved(files.replace_from(first_missing, ids));
+        Ok(())
     }
 
     /// Saves ids, and then moves the start as [`Log::raise_log_start`] was asked to. Blocks for file I/O.

@@ -3,13 +3,13 @@
 use crate::compacted::{PLENTY, clean, compact, rows};
 use crate::harness::{EPOCH, NOW, flush, manager_config, read_from, small, stamp, tp};
 use std::sync::Arc;
-use thalweg_core::Offset;
 use thalweg_core::batch::{BatchBuilder, BatchIter, Header, Limits, ProducerStamp, ValidBatch};
 use thalweg_core::compression::Compression;
 use thalweg_core::message_id::{ID_HEADER, Repeat};
+use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::producer_state::SequenceRules;
 use thalweg_log::storage::{SimStorage, Storage};
-use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, ReadBound, StoredId};
+use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, LogMode, ReadBound, StoredId};
 
 const HOUR: i64 = 3_600_000;
 
@@ -220,4 +220,22 @@ fn a_damaged_file_of_ids_stops_no_write() {
     log.delete_records(Offset(2)).unwrap();
     load(&log, 0);
     assert_eq!(write(&log, "ab", 0), Ok(vec![2, 1]));
+}
+
+#[test]
+fn a_repair_adds_the_ids_of_another_replica_to_the_saved_ones() {
+    let manager = manager(100);
+    let other = leader(&manager, "other", small());
+    commit(&manager, &other, "abcd");
+    let all = ids_below(&other, Offset(4));
+    let log = leader(&manager, "t", small());
+    commit(&manager, &log, "ab");
+    log.delete_records(Offset(2)).unwrap();
+    let epoch = LeaderEpoch(1);
+    log.begin_epoch(epoch, LogMode::Following).unwrap();
+    log.truncate_fully_and_start_at(Offset(4), epoch).unwrap();
+    for part in [&all[3..], &all[1..3]] {
+        log.restore_deleted_ids(part.to_vec(), epoch).unwrap();
+    }
+    assert_eq!(ids_below(&log, Offset(4)), all);
 }
