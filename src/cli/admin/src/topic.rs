@@ -85,7 +85,6 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
             let refuse = |error| refused(error, Some(&name));
             if partitions.is_some() {
-                eprintln!("note: {NEW_PARTITIONS_WARNING}");
                 queues::warn_before_new_partitions(&admin, &name).await?;
             }
             let mut stored = BTreeMap::new();
@@ -99,6 +98,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
             if let Some(total) = partitions {
                 stored = change(&admin, admin.create_partitions(&name, total), refuse).await?.configs;
+                eprintln!("note: {NEW_PARTITIONS_WARNING}");
             }
             match global.output {
                 OutputFormat::Text => {
