@@ -69,6 +69,43 @@ async fn start_with_one_shard(brokers: i32) -> (Cluster, Api) {
     (cluster, api)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_batch_that_its_producer_may_renumber_stores_no_delayed_record() {
+    let (mut cluster, api) = start_with_one_shard(3).await;
+    first_delivery(&cluster, &api).await;
+    let follower = if cluster.describe("__delayed")[0].leader == 2 { 3 } else { 2 };
+    cluster.cli(&["topic", "reassign", "t", "--replicas", &format!("1,{follower}"), "--wait"]).run().ok();
+    cluster.cli(&["topic", "alter", "t", "--config", "min.insync.replicas=2"]).run().ok();
+    let write = async |epoch, sequence, delay, timeout_ms| {
+        let stamp = ProducerStamp {
+            producer_id: ProducerId(77),
+            producer_epoch: ProducerEpoch(epoch),
+            base_sequence: Sequence(sequence),
+            transactional: false,
+        };
+        let payload =
+            Some(v1::produce_request::Payload::RecordBatch(batch_with_delays(stamp, &[("job", delay)])));
+        let request = v1::ProduceRequest {
+            topic: "t".into(),
+            partition: Some(0),
+            payload,
+            timeout_ms,
+            ..Default::default()
+        };
+        api.produce(request).await
+    };
+
+    cluster.broker(follower).freeze();
+    write(0, 0, None, 100).await.unwrap_err();
+    write(0, 1, Some("3600000"), 500).await.unwrap_err();
+    cluster.broker(follower).thaw();
+    cluster.await_in_sync("t");
+    // A producer does this if a failover has lost its first batch, and that batch has timed out.
+    write(1, 0, Some("3600000"), 30_000).await.unwrap();
+    assert_eq!(waiting(cluster.cli(&[]), "t").len(), 1);
+}
+
 /// Has the first record delivered to `t`, and returns its batch.
 async fn first_delivery(cluster: &Cluster, api: &Api) -> Bytes {
     cluster.cli(&["produce", "t", "--delay", "0s"]).input("first\n").run().ok();

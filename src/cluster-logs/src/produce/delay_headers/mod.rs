@@ -8,13 +8,16 @@ pub mod running;
 use super::Writes;
 use super::admission::{Admitted, with_leader};
 use super::request::DEFAULT_TIMEOUT;
+use crate::local::acks::acknowledged;
 use crate::peers::failure::interrupted;
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
 use thalweg_core::batch::{BatchError, BatchRef, ValidBatch};
 use thalweg_core::delay::Delay;
-use thalweg_partition::append::{AppendOptions, BatchToAppend, SequenceRules, Write, admit, append_valid};
+use thalweg_partition::append::{
+    Acks, AppendOptions, BatchToAppend, SequenceRules, Write, admit, append_valid,
+};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_proto::internal::v1::StoreDelayedRequest;
@@ -65,8 +68,9 @@ pub async fn append(
 
     let mut stored = None;
     if has_delayed(&batch.as_ref(), max_inflated_bytes).map_err(of_batch)? {
-        stored =
-            store(writes, partition, &batch, admitted, transactional_id).await.inspect_err(note_refusal)?;
+        stored = store(writes, partition, &role, &batch, admitted, transactional_id)
+            .await
+            .inspect_err(note_refusal)?;
         batch = batch
             .retained(max_inflated_bytes, |record| !Delay::is_named(record.headers.iter()))
             .map_err(of_batch)?;
@@ -101,7 +105,8 @@ fn has_delayed(batch: &BatchRef<'_>, max_inflated_bytes: usize) -> Result<bool, 
 /// Sends the batch to its shard, and returns its result. `None` if the partition has the batch already.
 async fn store(
     writes: &Writes,
-    partition: &Partition,
+    partition: &Arc<Partition>,
+    role: &Role,
     batch: &ValidBatch,
     admitted: Admitted<'_>,
     transactional_id: &str,
@@ -122,6 +127,13 @@ async fn store(
         Err(error) if error.code == ErrorCode::DuplicateSequence => return Ok(None),
         Err(error) => return Err(error),
     }
+    let until = Instant::now() + DEFAULT_TIMEOUT / 3;
+    let header = batch.header();
+    if admitted.acks == Acks::All && header.producer_id.is_some() && !header.attributes.is_transactional() {
+        // If the producer's earlier batches were lost, it would send this one again with a new epoch, and the
+        // shard would not recognise it. A transaction is aborted instead.
+        acknowledged(&writes.local.engine, &Write::newest(partition, role), until).await?;
+    }
     let at = partition.topic_partition();
     let request = StoreDelayedRequest {
         topic: at.topic.to_string(),
@@ -133,7 +145,6 @@ async fn store(
         has_second_sequence: !admitted.is_from_kafka(),
         ..Default::default()
     };
-    let until = Instant::now() + DEFAULT_TIMEOUT / 3;
     match Arc::clone(&writes.hooks.delays).store(request, until).await {
         Ok(result) => Ok(Some(result)),
         // Kafka's clients split a batch that is too large and send it again, without end if its one large
