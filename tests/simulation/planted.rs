@@ -87,10 +87,11 @@ fn stored_seed(bug: Bug) -> Plan {
         Bug::NextMarkerDecides => without_safeguards(15),
         Bug::AckBeforeSync => without_safeguards(8),
         Bug::UnfencedOwner => without_safeguards(7),
-        Bug::CommitBeforeDurable | Bug::LostMarkerStays => without_safeguards(6),
-        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => without_safeguards(3),
+        Bug::CommitBeforeDurable => without_safeguards(6),
+        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted | Bug::InSyncWithoutEnd => {
+            without_safeguards(3)
+        }
         Bug::NoDeduplication
-        | Bug::InSyncWithoutEnd
         | Bug::TrustsAbortIndex
         | Bug::CommitOfAnybody
         | Bug::MoveBeforeGivenBack
