@@ -60,6 +60,26 @@ async fn a_repeat_gets_the_first_position_and_is_not_stored() {
     let growth = CreatePartitionsRequest { topic: "hooks".into(), total_partitions: 9, ..Default::default() };
     let grown = Api::connect(&dev).await.admin.create_partitions(growth).await.unwrap();
     assert!(grown.get_ref().warnings[0].contains("message ids"));
+    await_log(&dev, "message ids select other partitions");
+}
+
+fn await_log(dev: &Dev, words: &str) {
+    eventually(words, || String::from_utf8_lossy(&dev.log()).contains(words).then_some(()));
+}
+
+#[test]
+fn at_the_limit_a_write_without_acks_is_stored_with_a_warning() {
+    let dev = Dev::start_with_variables(vec![("THALWEG_MAX_MESSAGE_IDS", "1000".to_owned())]);
+    dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
+    dev.cli(&["produce", "t", "--acks", "0", "--message-id", "file"])
+        .input(&*"line\n".repeat(2_000))
+        .run()
+        .ok();
+    await_log(&dev, "acks=0 are not deduplicated");
+    eventually("all records are stored", || {
+        (json_lines(dev.cli(&["consume", "t", "--from-beginning", "--until-end"])).len() == 2_000)
+            .then_some(())
+    });
 }
 
 async fn all_ports_choose_the_same_partition(dev: &Dev, web: &Web) {

@@ -255,7 +255,10 @@ fn append_to_log(
     }
     match result {
         // This producer would not see the error and retry. A second record is better than none.
-        Err(AppendError::MessageIds(_)) if acks == Acks::None => Ok(append_all()),
+        Err(AppendError::MessageIds(reason)) if acks == Acks::None => {
+            message_ids::report_unchecked(partition, epoch, &reason);
+            Ok(append_all())
+        }
         result => Ok(result),
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct LoadState {
     is_running: bool,
     /// The reason why the last load has failed.
     failure: Option<String>,
+    /// The last leader epoch in which ids were stored without a check.
+    unchecked_in: Option<LeaderEpoch>,
 }
 
 /// Refuses a batch with message ids unless all brokers know them.
@@ -78,6 +80,14 @@ pub(crate) fn load(engine: &Engine, partition: &Arc<Partition>, epoch: LeaderEpo
         None => IdError::NotLoaded.to_string(),
     };
     Err(ApiError::new(IdError::NotLoaded.code(), message))
+}
+
+/// Logs that ids are stored without a check, once in each leader epoch.
+pub(crate) fn report_unchecked(partition: &Partition, epoch: LeaderEpoch, reason: &IdError) {
+    if partition.id_load().unchecked_in.replace(epoch) != Some(epoch) {
+        let partition = partition.topic_partition();
+        tracing::warn!(%partition, %reason, "writes with acks=0 are not deduplicated; use acks=all");
+    }
 }
 
 /// One attempt to load the ids. A partition has at most one at a time.

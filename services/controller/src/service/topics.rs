@@ -147,6 +147,10 @@ impl Topics {
             seed: rand::random(),
         });
         let version = self.change(&command, request.validate_only).await?;
+        if !request.validate_only {
+            // Kafka's protocol has no field for the warning.
+            tracing::warn!(topic = request.topic, "{NEW_PARTITIONS_WARNING}");
+        }
         Ok(v1::CreatePartitionsResponse {
             topic: self.topic(&request.topic),
             metadata_version: version.get(),
