@@ -57,12 +57,21 @@ export function exactTypes({ types }: typeof import("avsc"), unreadable: () => u
     }
   }
   return (schema, options) => {
+    refusePrototypeField(schema);
     const name = typeof schema === "string" ? schema : (schema as { type?: unknown }).type;
     if (name === "float") return new Float();
     if (name === "long") return new Long();
     if (name === "string") return new Text();
     return name === "map" && schema !== name ? new Entries(schema as Schema, options) : undefined;
   };
+}
+
+/** avsc would make the value of this field the record's prototype, or drop it. */
+function refusePrototypeField(schema: unknown): void {
+  const { fields } = schema as { fields?: unknown };
+  if (Array.isArray(fields) && fields.some((field: { name?: unknown } | null) => field?.name === "__proto__")) {
+    throw new Error("an Avro field with the name __proto__ is not supported in JavaScript");
+  }
 }
 
 /** Reads a zigzag varint, whose lowest bit is the sign. Returns undefined unless it is a safe integer. */

@@ -143,6 +143,11 @@ test("an Avro long keeps its sign, or is refused", async () => {
   assert.throws(() => read(Buffer.from("028280808080808020", "hex")), /value.a .*safe integer/);
 });
 
+test("an Avro field that JavaScript would drop is refused", async () => {
+  const type = { type: "record", name: "Inner", fields: [{ name: "__proto__", type: "int" }] };
+  await assert.rejects(avroField(type), /__proto__ is not supported/);
+});
+
 test("Avro maps and strings are exact, or refused", async () => {
   const [write, read] = await avroField({ type: "map", values: "string" });
   const a = JSON.parse('{"__proto__": "😀\ufffd", "": ""}');
