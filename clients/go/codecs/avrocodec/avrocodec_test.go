@@ -98,3 +98,17 @@ func TestValuesThatFitAreKept(t *testing.T) {
 func TestATimestampHasThePrecisionOfItsSchema(t *testing.T) {
 	expect(t, roundTrip[any](`{"type":"long","logicalType":"timestamp-millis"}`, time.Unix(0, 1999999)), "1970-01-01 00:00:00.001 ")
 }
+
+func TestADefaultDoesNotReplaceAMisspelledStructField(t *testing.T) {
+	type untagged struct{ A int }
+	type excluded struct {
+		A int `avro:"-"`
+	}
+	type wider struct {
+		A     int `avro:"a"`
+		Extra int
+	}
+	expect(t, roundTrip[any](inner, untagged{7}), "write a: A: record I has no such field")
+	expect(t, roundTrip[any](inner, excluded{7}), "map[a:0]")
+	expect(t, roundTrip[any](inner, wider{7, 8}), "map[a:7]")
+}

@@ -80,12 +80,30 @@ func (c comparison) record(schema *avro.RecordSchema, value reflect.Value) error
 	if c.isWrite && value.Kind() == reflect.Map && value.Len() > found {
 		return refuseUnknownKeys(schema, value)
 	}
+	if c.isWrite && value.Kind() == reflect.Struct && found < len(schema.Fields()) {
+		return refuseUnknownFields(schema, value)
+	}
 	return nil
+}
+
+// refuseUnknownFields checks a struct that lacks a field of the schema. Its name may be misspelled, and the
+// default would then replace its value.
+func refuseUnknownFields(schema *avro.RecordSchema, value reflect.Value) error {
+	for name := range fieldIndexes(value.Type()) {
+		if name != "-" && !hasField(schema, name) {
+			return fmt.Errorf(`%s: record %s has no such field; correct its tag, or use avro:"-"`, name, schema.FullName())
+		}
+	}
+	return nil
+}
+
+func hasField(schema *avro.RecordSchema, name string) bool {
+	return slices.ContainsFunc(schema.Fields(), func(field *avro.Field) bool { return field.Name() == name })
 }
 
 func refuseUnknownKeys(schema *avro.RecordSchema, value reflect.Value) error {
 	for key := range value.Seq() {
-		if !slices.ContainsFunc(schema.Fields(), func(field *avro.Field) bool { return field.Name() == key.String() }) {
+		if !hasField(schema, key.String()) {
 			return fmt.Errorf("%s: record %s has no such field", key, schema.FullName())
 		}
 	}
