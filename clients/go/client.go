@@ -20,6 +20,7 @@ import (
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+	"go.opentelemetry.io/otel/attribute"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
@@ -63,6 +64,8 @@ type Client struct {
 	timeout     time.Duration
 	log         *slog.Logger
 	isClosed    atomic.Bool
+	// The attributes that name the cluster in spans.
+	server []attribute.KeyValue
 	// The senders of producers that need a flush, as keys.
 	unflushed sync.Map
 	// The transactional producers with an open transaction, as keys.
@@ -104,6 +107,9 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 		address = strings.TrimSpace(address)
 		if _, port, err := net.SplitHostPort(address); err != nil || port == "" || strings.Contains(address, "/") {
 			return nil, errors.Join(fmt.Errorf("thalweg: each address must be HOST:PORT: %q", address), c.Close())
+		}
+		if c.server == nil {
+			c.server = serverAttributes(address)
 		}
 		name, route := address, grpc.WithNoProxy()
 		if proxy := proxyFor(address); proxy != nil {

@@ -170,7 +170,7 @@ func transformJob(ctx context.Context, s *subscription, j *job, producer *Transa
 		for began := time.Now(); handled < len(j.records) && (handled == 0 || time.Since(began) < transactionTime); handled++ {
 			records := j.records[handled : handled+1]
 			handle := func(ctx context.Context) error { return handler(ctx, &records[0], transaction) }
-			if err := traced(ctx, records, s.memberOptions.GroupId, handle); err != nil {
+			if err := s.client.traced(ctx, handlerCall{records: records, group: s.memberOptions.GroupId}, handle); err != nil {
 				return handlerFailed(records, err)
 			}
 		}

@@ -82,7 +82,7 @@ func (r *Record) Header(key string) []byte {
 	return nil
 }
 
-// TraceContext adds the OpenTelemetry context in which the record was sent to ctx. Handlers already get it.
+// TraceContext adds the OpenTelemetry context in which the record was sent to ctx. Handlers continue it, or link to it.
 func (r *Record) TraceContext(ctx context.Context) context.Context {
 	parent := r.Header("traceparent")
 	if parent == nil {

@@ -121,7 +121,8 @@ func (r *runner) handle(ctx context.Context, records []Record) (isFinished bool,
 	pause := max(cmp.Or(r.options.RetryPause, 200*time.Millisecond), 0)
 	longest := cmp.Or(r.options.MaxRetryPause, max(10*time.Second, pause))
 	for attempt := 1; ; attempt, pause = attempt+1, min(2*pause, longest) {
-		cause := traced(ctx, records, r.memberOptions.GroupId, func(ctx context.Context) error { return r.handler(ctx, records) })
+		call := handlerCall{records: records, group: r.memberOptions.GroupId}
+		cause := r.client.traced(ctx, call, func(ctx context.Context) error { return r.handler(ctx, records) })
 		if cause == nil {
 			return true, nil
 		}

@@ -261,7 +261,7 @@ func (s *sender) sendAll(ctx context.Context, topic string, expected int64, mess
 
 // send adds a message to its batch. rest has the further messages of a conditional write.
 func (s *sender) send(ctx context.Context, topic string, message *Message, rest ...Message) (Delivery, error) {
-	ctx, span := startSend(ctx, topic)
+	ctx, span := s.client.startSend(ctx, topic, message, rest)
 	delivery, err := s.add(ctx, topic, message, rest, span)
 	if err != nil && span != nil {
 		endSpan(span, err)

@@ -4,15 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
+	"strconv"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
 )
 
-const maxLinks = 128
+const (
+	maxLinks = 128
+	// The age from which a job no longer joins the trace of its sender.
+	longWait = 10 * time.Minute
+)
 
 // unsetProvider is what OpenTelemetry returns until the application sets a provider. It has no public name.
 var unsetProvider = func() trace.TracerProvider {
@@ -30,13 +39,24 @@ func tracer() trace.Tracer {
 	return nil
 }
 
+// serverAttributes names the server at a valid HOST:PORT.
+func serverAttributes(address string) []attribute.KeyValue {
+	host, port, _ := net.SplitHostPort(address)
+	attributes := []attribute.KeyValue{attribute.String("server.address", host)}
+	if number, err := strconv.Atoi(port); err == nil {
+		attributes = append(attributes, attribute.Int("server.port", number))
+	}
+	return attributes
+}
+
 // describeSpan returns the name and the attributes of OpenTelemetry's conventions for messaging. The topic may be empty.
-func describeSpan(operation, topic string) (string, []attribute.KeyValue) {
+func (c *Client) describeSpan(operation, topic string) (string, []attribute.KeyValue) {
 	attributes := []attribute.KeyValue{
 		attribute.String("messaging.system", "thalweg"),
 		attribute.String("messaging.operation.name", operation),
 		attribute.String("messaging.operation.type", operation),
 	}
+	attributes = append(attributes, c.server...)
 	if topic == "" {
 		return operation, attributes
 	}
@@ -49,18 +69,36 @@ func (p Position) attributes() []attribute.KeyValue {
 	}
 }
 
-// startSend starts the span of one message. The span is nil unless the application uses OpenTelemetry.
-func startSend(ctx context.Context, topic string) (context.Context, trace.Span) {
+// appendLink adds a link to the trace context in the headers, if they have one.
+func appendLink(links []trace.Link, headers []Header) []trace.Link {
+	if len(links) == maxLinks {
+		return links
+	}
+	record := Record{Headers: headers}
+	if link := trace.LinkFromContext(record.TraceContext(context.Background())); link.SpanContext.IsValid() {
+		return append(links, link)
+	}
+	return links
+}
+
+// startSend starts the span of one write, with links to the contexts that its messages already have. The span is nil
+// unless the application uses OpenTelemetry.
+func (c *Client) startSend(ctx context.Context, topic string, message *Message, rest []Message) (context.Context, trace.Span) {
 	t := tracer()
 	if t == nil {
 		return ctx, nil
 	}
-	name, attributes := describeSpan("send", topic)
-	return t.Start(ctx, name, trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attributes...))
+	name, attributes := c.describeSpan("send", topic)
+	links := appendLink(nil, message.Headers)
+	for at := range rest {
+		links = appendLink(links, rest[at].Headers)
+	}
+	return t.Start(ctx, name, trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attributes...), trace.WithLinks(links...))
 }
 
+// endSpan ends a span with its outcome. A snooze is no failure.
 func endSpan(span trace.Span, err error) {
-	if err != nil {
+	if asked, _ := errors.AsType[retry](err); err != nil && asked.outcome != pb.Outcome_OUTCOME_SNOOZE {
 		kind := fmt.Sprintf("%T", err)
 		if failure, ok := errors.AsType[*Error](err); ok {
 			kind = failure.Code
@@ -71,35 +109,59 @@ func endSpan(span trace.Span, err error) {
 	span.End()
 }
 
-// traced calls a handler. Its context continues the trace of a single record, and its span links to many.
-func traced(ctx context.Context, records []Record, group string, handle func(context.Context) error) error {
-	if len(records) == 1 {
-		ctx = records[0].TraceContext(ctx)
-	}
+// handlerCall describes one call of a handler.
+type handlerCall struct {
+	records []Record
+	group   string
+	// The delivery count of a job, or 0 outside of queues.
+	deliveryCount int
+}
+
+// hasWaitedLong tells whether the trace of the first record may have ended long ago. Delayed and redriven records have
+// new timestamps.
+func (call handlerCall) hasWaitedLong() bool {
+	first := &call.records[0]
+	isOldJob := call.deliveryCount > 0 && time.Since(first.Timestamp) > longWait
+	return isOldJob || first.Header("thalweg-due-ms") != nil || first.Header("thalweg-redrive-group") != nil
+}
+
+// traced calls a handler. Its span links to the senders of the records. It also continues the trace of a single record,
+// unless that record has waited long.
+func (c *Client) traced(ctx context.Context, call handlerCall, handle func(context.Context) error) error {
 	t := tracer()
+	// Without a span there is no link, so only the context can pass the trace on.
+	if len(call.records) == 1 && (t == nil || !call.hasWaitedLong()) {
+		ctx = call.records[0].TraceContext(ctx)
+	}
 	if t == nil {
 		return handle(ctx)
 	}
+	ctx, span := c.startProcess(ctx, t, call)
+	err := errNoReturn
+	defer func() { endSpan(span, err) }()
+	err = handle(ctx)
+	return err
+}
+
+func (c *Client) startProcess(ctx context.Context, t trace.Tracer, call handlerCall) (context.Context, trace.Span) {
+	records := call.records
 	topic := records[0].Topic
 	if slices.ContainsFunc(records, func(r Record) bool { return r.Topic != topic }) {
 		topic = ""
 	}
-	name, attributes := describeSpan("process", topic)
-	attributes = append(attributes, attribute.String("messaging.consumer.group.name", group))
+	name, attributes := c.describeSpan("process", topic)
+	attributes = append(attributes, attribute.String("messaging.consumer.group.name", call.group))
 	if len(records) == 1 {
 		attributes = append(attributes, Position{Partition: records[0].Partition, Offset: records[0].Offset}.attributes()...)
 	} else {
 		attributes = append(attributes, attribute.Int("messaging.batch.message_count", len(records)))
 	}
+	if call.deliveryCount > 0 {
+		attributes = append(attributes, attribute.Int("thalweg.delivery_count", call.deliveryCount))
+	}
 	var links []trace.Link
 	for at := range min(len(records), maxLinks) {
-		if link := trace.LinkFromContext(records[at].TraceContext(context.Background())); link.SpanContext.IsValid() {
-			links = append(links, link)
-		}
+		links = appendLink(links, records[at].Headers)
 	}
-	ctx, span := t.Start(ctx, name, trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...), trace.WithLinks(links...))
-	err := errNoReturn
-	defer func() { endSpan(span, err) }()
-	err = handle(ctx)
-	return err
+	return t.Start(ctx, name, trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...), trace.WithLinks(links...))
 }

@@ -110,7 +110,8 @@ func (w *Worker) handle(ctx context.Context, handler func(context.Context, *Job)
 		}
 		settle(settlement)
 	}()
-	cause := traced(ctx, records, w.group, func(ctx context.Context) error { return handler(ctx, job) })
+	call := handlerCall{records: records, group: w.group, deliveryCount: job.DeliveryCount}
+	cause := w.client.traced(ctx, call, func(ctx context.Context) error { return handler(ctx, job) })
 	settlement = w.settlementFor(cause)
 	if cause != nil && settlement.DurationMs == nil {
 		warn("thalweg: the handler has failed", cause)

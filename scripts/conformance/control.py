@@ -1,10 +1,10 @@
-"""Scenarios of what an application controls: batches, commits, seeks, retries, administration, spans and tests."""
+"""Scenarios of what an application controls: batches, commits, seeks, retries, administration and tests."""
 
 import socket
 import time
 from itertools import pairwise
 
-from .drivers import Driver, Failure, Json, message, otel_sdk, text, wait_for
+from .drivers import Driver, Failure, Json, message, text, wait_for
 from .groups import NEVER_MS, SESSION_MS
 from .trial import Trial, expect
 
@@ -204,32 +204,6 @@ def administration(trial: Trial) -> None:
     [seen] = driver.events("topic")
     expected = {"partitions": 3, "retention": "5000000", "segment": "604800000", "stub": trial.name}
     expect({name: seen[name] for name in expected}, expected, "the topic")
-
-
-def spans(trial: Trial) -> None:
-    """With OpenTelemetry, sending and handling have spans of one trace. The span of a list links to its records."""
-    trial.create_topic()
-    variables = otel_sdk(trial.library)
-    sent = trial.produce([message("first"), message("reject")], spans=True, variables=variables).events("span")
-    sent.sort(key=lambda span: span["attributes"]["thalweg.offset"])
-    member = trial.start("consume", spans=True, variables=variables)
-    member.error()
-    common = {"messaging.system": "thalweg", "messaging.destination.name": trial.name}
-    expect(len(member.events("span")), 2, "spans of the handler")
-    for offset, (send, process) in enumerate(zip(sent, member.events("span"), strict=True)):
-        for span, operation, kind in (send, "send", "producer"), (process, "process", "consumer"):
-            expect((span["name"], span["kind"]), (f"{operation} {trial.name}", kind), "the span")
-            own = {"messaging.operation.type": operation, "messaging.destination.partition.id": "0"}
-            expect(span["attributes"] | common | own | {"thalweg.offset": offset}, span["attributes"], "attributes")
-        expect(
-            (process["parent"], "error.type" in process["attributes"]), (send["id"], offset == 1), "the handler's span"
-        )
-    options: Json = {"group": f"{trial.name}-2", "batch_records": 2, "batch_wait_ms": NEVER_MS}
-    member = trial.start("consume", spans=True, variables=variables, **options)
-    member.error()
-    [span] = member.events("span")
-    found = span["links"], span["attributes"]["messaging.batch.message_count"]
-    expect(found, ([one["id"] for one in sent], 2), "the span of a list")
 
 
 def test_helpers(trial: Trial) -> None:

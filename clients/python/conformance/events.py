@@ -243,8 +243,11 @@ def export_spans():
 
     class Printer(SpanProcessor):
         def on_end(self, span):
-            ids = {"id": span.context.span_id, "parent": span.parent and span.parent.span_id}
-            links = [link.context.span_id for link in span.links]
+            ids = {
+                "id": trace.format_span_id(span.context.span_id),
+                "parent": span.parent and trace.format_span_id(span.parent.span_id),
+            }
+            links = [trace.format_span_id(link.context.span_id) for link in span.links]
             emit(
                 "span",
                 name=span.name,

@@ -12,6 +12,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
+import type { Attributes } from "@opentelemetry/api";
 import { type Link, openLink, type Pems } from "./channel.js";
 import type { Duration } from "./duration.js";
 import { asThalwegError, copyOf, fromAck, fromStatus, ThalwegError } from "./error.js";
@@ -25,6 +26,7 @@ import {
   type ProduceStreamResponse,
 } from "./gen/thalweg/v1/producer_pb.js";
 import { parse } from "./options.js";
+import { serverAttributes } from "./tracing.js";
 import { after, backoff, now, sleep, useClock, type WaitOptions, within } from "./waiting.js";
 
 const ATTEMPT_TIMEOUT_MS = 20_000;
@@ -83,6 +85,8 @@ export class Connection {
   readonly busy = new Set<{ close(options: WaitOptions): Promise<void>; waitForTopic(topic: string): Promise<void> }>();
   /** The newest failure of any call. */
   lastFailure: ThalwegError | undefined;
+  /** The attributes that name the cluster in spans. */
+  readonly server: Attributes;
   readonly #addresses: string[];
   readonly #pems: Pems | undefined;
   readonly #token: (() => string | Promise<string>) | undefined;
@@ -100,6 +104,7 @@ export class Connection {
     if (this.#addresses.length === 0 || !this.#addresses.every((one) => /^[^/\s]+:\d+$/.test(one))) {
       throw new TypeError(`each address must be HOST:PORT: "${addresses}"`);
     }
+    this.server = serverAttributes(this.#addresses[0] as string);
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.log = options.logger ?? { warn: (text) => console.warn(`thalweg: ${text}`) };
     this.failures = new FailureLog(this.log);

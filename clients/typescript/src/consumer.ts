@@ -128,7 +128,9 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       const fill = async (transaction: Transaction): Promise<void> => {
         const until = now() + TRANSACTION_MS;
         for (const record of job.records) {
-          const handling = traced([record], subscription.group, () => handler(record, transaction));
+          const handling = traced([record], subscription.group, this.#connection.server, () =>
+            handler(record, transaction),
+          );
           checkFinished(await handling.catch((cause) => Promise.reject(handlerFailed([record], cause))));
           handled++;
           if (now() > until) return;

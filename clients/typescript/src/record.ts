@@ -1,5 +1,13 @@
 import { types } from "node:util";
-import { type Context, context, createTraceState, isSpanContextValid, type Span, trace } from "@opentelemetry/api";
+import {
+  type Context,
+  context,
+  createTraceState,
+  isSpanContextValid,
+  type Span,
+  type SpanContext,
+  trace,
+} from "@opentelemetry/api";
 import type { Duration } from "./duration.js";
 import { invalid } from "./error.js";
 import { IsolationLevel, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
@@ -98,15 +106,10 @@ export class ConsumerRecord {
     return this.headers.findLast((header) => header[0] === name)?.[1];
   }
 
-  /** Returns the OpenTelemetry context in which the record was sent. Handlers already run in it. */
+  /** Returns the OpenTelemetry context in which the record was sent. Handlers continue it, or link to it. */
   traceContext(base: Context = context.active()): Context {
-    const parent = this.header("traceparent")?.toString();
-    const [, traceId, spanId, flags] =
-      parent?.match(/^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/) ?? [];
-    if (!traceId || !spanId || !flags) return base;
-    const traceState = createTraceState(this.header("tracestate")?.toString());
-    const span = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
-    return trace.setSpanContext(base, span);
+    const sender = senderOf(this.headers);
+    return sender ? trace.setSpanContext(base, sender) : base;
   }
 }
 
@@ -129,6 +132,20 @@ export class Job extends ConsumerRecord {
     this.isLastDelivery = delivery.isLastDelivery;
     this.signal = signal;
   }
+}
+
+/** Returns the trace context in these headers, if it is valid. */
+function senderOf(headers: readonly Header<Data>[]): SpanContext | undefined {
+  const text = (name: string) => {
+    const value = headers.findLast((header) => header[0] === name)?.[1];
+    return typeof value === "string" ? value : asBuffer(copy(value))?.toString();
+  };
+  const [, traceId, spanId, flags] =
+    text("traceparent")?.match(/^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/) ?? [];
+  if (!traceId || !spanId || !flags) return undefined;
+  const traceState = createTraceState(text("tracestate"));
+  const sender = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
+  return isSpanContextValid(sender) ? sender : undefined;
 }
 
 function asBuffer(bytes: Uint8Array | undefined): Buffer | null {
@@ -159,12 +176,18 @@ export function messageIdOf({ headers }: WireRecord): Uint8Array | undefined {
   return headers.findLast(({ key }) => key === MESSAGE_ID)?.value;
 }
 
-/** Copies a message, so that the caller may reuse its buffers. Adds a trace context unless it has one. */
+/**
+ * Copies a message, so that the caller may reuse its buffers. If it has a trace context, links the span to it. Otherwise
+ * adds one.
+ */
 export function encode(message: Message, own?: Span, added?: Header<Data>[]): WireRecord {
   if (message?.value === undefined) throw new TypeError("a message is an object with a `value`, which may be null");
   checkNames(message, ...FIELDS);
   const given = message.headers ?? [];
   let headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
+  const creator = own && senderOf(headers);
+  // The spans of older tracers lack this method.
+  if (creator) own.addLink?.({ context: creator });
   const span = own?.spanContext() ?? trace.getSpanContext(context.active());
   if (span && isSpanContextValid(span) && !headers.some(([name]) => name === "traceparent")) {
     headers.push(["traceparent", `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`]);

@@ -87,7 +87,7 @@ export class Run {
     for (let attempt = 1; attempt === 1 || !subscription.isStopping; attempt++) {
       let result: unknown;
       try {
-        result = await traced(records, subscription.group, () => this.#handler([...records]));
+        result = await traced(records, subscription.group, this.#connection.server, () => this.#handler([...records]));
       } catch (cause) {
         this.#connection.log.warn(`attempt ${attempt} of ${this.#attempts}: ${handlerFailed(records, cause).message}`);
         if (attempt >= this.#attempts || (cause as PermanentError)?.isPermanentForThalweg)

@@ -226,7 +226,7 @@ export class Sender {
    * conditional write.
    */
   enqueue(topic: string, message: Message, waiter?: Waiter, rest?: Message[]): Promise<void> | undefined {
-    const span = startSend(topic);
+    const span = startSend(topic, this.#connection.server);
     let entry: Entry;
     try {
       if (this.#isClosed || this.#connection.isClosing) throw new ThalwegError("CLOSED", "the producer is closed");

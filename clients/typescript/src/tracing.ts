@@ -12,9 +12,13 @@ import {
   trace,
 } from "@opentelemetry/api";
 import { ThalwegError } from "./error.js";
-import type { ConsumerRecord, Position } from "./record.js";
+import { type ConsumerRecord, Job, type Position } from "./record.js";
 
 const MAX_LINKS = 128;
+/** The age from which a job no longer joins the trace of its sender. */
+const LONG_WAIT_MS = 600_000;
+/** The headers of delayed and redriven records, which have new timestamps. */
+const WAIT_HEADERS = ["thalweg-due-ms", "thalweg-redrive-group"];
 
 /** Returns undefined unless the application has a tracer provider. */
 function tracer(): Tracer | undefined {
@@ -22,8 +26,16 @@ function tracer(): Tracer | undefined {
   return provider.getDelegateTracer ? provider.getDelegateTracer("thalweg") : provider.getTracer("thalweg");
 }
 
-function describe(operation: string, topic: string | undefined): Attributes {
+/** Returns the attributes that name the server at HOST:PORT. */
+export function serverAttributes(address: string): Attributes {
+  const colon = address.lastIndexOf(":");
+  const host = address.slice(0, colon).replace(/^\[|\]$/g, "");
+  return { "server.address": host, "server.port": Number(address.slice(colon + 1)) };
+}
+
+function describe(operation: string, topic: string | undefined, server: Attributes): Attributes {
   return {
+    ...server,
     "messaging.system": "thalweg",
     "messaging.operation.name": operation,
     "messaging.operation.type": operation,
@@ -41,8 +53,8 @@ function fail(span: Span, error: unknown): void {
 }
 
 /** Starts the span of one record, if the application uses OpenTelemetry. */
-export function startSend(topic: string): Span | undefined {
-  return tracer()?.startSpan(`send ${topic}`, { kind: SpanKind.PRODUCER, attributes: describe("send", topic) });
+export function startSend(topic: string, server: Attributes): Span | undefined {
+  return tracer()?.startSpan(`send ${topic}`, { kind: SpanKind.PRODUCER, attributes: describe("send", topic, server) });
 }
 
 /** Ends the span of a record. */
@@ -53,16 +65,32 @@ export function endSend(span: Span | undefined, error: unknown, position?: Posit
   span.end();
 }
 
-/** Calls a handler. Its context continues the trace of a single record, and its span links to many. */
-export async function traced(records: ConsumerRecord[], group: string, handle: () => unknown): Promise<unknown> {
+/** Whether the sender's trace may have ended long ago. */
+function hasWaitedLong(record: ConsumerRecord): boolean {
+  if (record instanceof Job && Date.now() - record.timestampMs > LONG_WAIT_MS) return true;
+  return record.headers.some(([name]) => WAIT_HEADERS.includes(name));
+}
+
+/**
+ * Calls a handler. Its span links to the senders of the records. It also continues the trace of a single record, unless
+ * that record has waited long.
+ */
+export async function traced(
+  records: ConsumerRecord[],
+  group: string,
+  server: Attributes,
+  handle: () => unknown,
+): Promise<unknown> {
   const only = records.length === 1 ? records[0] : undefined;
-  const [parent, own] = [only?.traceContext() ?? context.active(), tracer()];
-  if (!own) return context.with(parent, handle);
+  const own = tracer();
+  if (!own) return context.with(only?.traceContext() ?? context.active(), handle);
+  const parent = only && !hasWaitedLong(only) ? only.traceContext() : context.active();
   const topic = records.every((one) => one.topic === records[0]?.topic) ? records[0]?.topic : undefined;
   const attributes = {
-    ...describe("process", topic),
+    ...describe("process", topic, server),
     "messaging.consumer.group.name": group,
     ...(only ? place(only) : { "messaging.batch.message_count": records.length }),
+    "thalweg.delivery_count": only instanceof Job ? only.deliveryCount : undefined,
   };
   const senders = records
     .slice(0, MAX_LINKS)
@@ -76,7 +104,7 @@ export async function traced(records: ConsumerRecord[], group: string, handle: (
   try {
     return await context.with(trace.setSpan(parent, span), handle);
   } catch (error) {
-    fail(span, error);
+    if (!Object(error).isSnooze) fail(span, error);
     throw error;
   } finally {
     span.end();

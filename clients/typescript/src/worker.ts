@@ -86,7 +86,7 @@ export class Worker {
   async #handle(handler: (job: Job) => unknown, job: Job, lock: Lock): Promise<Verdict> {
     let result: unknown;
     try {
-      result = await traced([job], this.#group, async () => {
+      result = await traced([job], this.#group, this.#connection.server, async () => {
         const returned = await handler(job);
         // A handler that returns an error, as in Go, has not done its job.
         if (types.isNativeError(returned)) throw returned;

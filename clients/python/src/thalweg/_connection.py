@@ -29,6 +29,7 @@ from ._environment import (
 from ._errors import Error, copy, from_ack, from_status, log
 from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
+from ._tracing import server_attributes
 from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
 from .v1 import group_pb2, producer_pb2, queue_pb2
 
@@ -73,6 +74,8 @@ class Connection:
         self._addresses = [one.strip() for one in (addresses.split(",") if isinstance(addresses, str) else addresses)]
         if not self._addresses or not all(re.fullmatch(r"[^/\s]+:\d+", one) for one in self._addresses):
             raise ValueError(f"each address must be HOST:PORT: {addresses!r}")
+        self.server = server_attributes(self._addresses[0])
+        """The attributes that name the cluster in spans."""
         self.timeout = to_seconds(options.get("timeout", 30.0))
         self._credentials = _tls(options)
         self._token = _token(options)

@@ -112,7 +112,7 @@ class Consumer:
         subscription = self._subscription
         for attempt in itertools.count(1):
             try:
-                with traced(records, subscription.group):
+                with traced(records, subscription.group, subscription.server):
                     result = handler(records[:])
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
                 if (pause := run.pause(records, cause, attempt)) is None:
@@ -168,7 +168,7 @@ class Consumer:
             until = now() + TRANSACTION_SECONDS
             for handled, record in enumerate(job.records, 1):
                 try:
-                    with traced([record], subscription.group):
+                    with traced([record], subscription.group, subscription.server):
                         result = handler(record, transaction)
                 except Exception as cause:
                     raise handler_failed([record], cause) from cause

@@ -1,6 +1,8 @@
 """The error type and the logger."""
 
+import builtins
 import logging
+import sys
 
 import grpc
 
@@ -112,3 +114,12 @@ def from_ack(field: common_pb2.Error) -> Error:
     error = from_field(field)
     error.maybe_written = error.retriable and error.code not in _NOT_WRITTEN and not field.HasField("not_leader")
     return error
+
+
+def ungrouped(cause: BaseException) -> BaseException:
+    """Returns the first exception of a group, as a `TaskGroup` raises it, if all of them have the same type."""
+    if sys.version_info >= (3, 11) and isinstance(cause, builtins.BaseExceptionGroup):
+        first, *others = map(ungrouped, cause.exceptions)
+        if all(type(other) is type(first) for other in others):
+            return first
+    return cause

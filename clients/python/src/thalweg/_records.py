@@ -80,7 +80,7 @@ class Record:
         return dict(self.headers).get(name)
 
     def trace_context(self) -> Context:
-        """Returns the OpenTelemetry context in which the record was sent. Handlers already run in it."""
+        """Returns the OpenTelemetry context in which the record was sent. Handlers continue it, or link to it."""
         return _PROPAGATOR.extract({name: value.decode("latin-1") for name, value in self.headers if value})
 
 
@@ -154,12 +154,25 @@ def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2
     if headers:
         pairs = headers.items() if isinstance(headers, Mapping) else headers
         encoded = [common_pb2.Header(key=name, value=to_bytes(value)) for name, value in pairs]
-    span = span or trace.get_current_span()
-    if span is not trace.INVALID_SPAN and all(header.key != "traceparent" for header in encoded):
+    current = span or trace.get_current_span()
+    if current is trace.INVALID_SPAN:
+        return encoded
+    if all(header.key != "traceparent" for header in encoded):
         carrier: dict[str, str] = {}
-        _PROPAGATOR.inject(carrier, trace.set_span_in_context(span))
+        _PROPAGATOR.inject(carrier, trace.set_span_in_context(current))
         encoded += [common_pb2.Header(key=name, value=value.encode()) for name, value in carrier.items()]
+    elif span:
+        _link(span, encoded)
     return encoded
+
+
+def _link(span: trace.Span, headers: list[common_pb2.Header]) -> None:
+    """Links the span of a send to the context that its record already has."""
+    context = _PROPAGATOR.extract({header.key: header.value.decode("latin-1") for header in headers})
+    creator = trace.get_current_span(context).get_span_context()
+    # OpenTelemetry has this method from version 1.23 on.
+    if creator.is_valid and hasattr(span, "add_link"):
+        span.add_link(creator)
 
 
 def encode(message: Message, span: trace.Span | None) -> common_pb2.Record:

@@ -176,7 +176,7 @@ class Sender:
 
         `rest` has the further records of a conditional write.
         """
-        span = _tracing.start_send(topic)
+        span = _tracing.start_send(topic, self._connection.server)
         try:
             # Calls are expensive here, so the usual types need none.
             value = value if type(value) is bytes else to_bytes(value)

@@ -91,6 +91,7 @@ class Subscription:
         )
         self.topics = list(self._options.subscription.topics)
         self.group = group
+        self.server = connection.server
         self.is_stopping = False
         """Whether no further job begins. Setting it takes no lock, so a signal handler may do that."""
         self.on_change: Callable[[], object] | None = None

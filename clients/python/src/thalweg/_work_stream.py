@@ -1,9 +1,7 @@
 """Keeps a worker connected to its queue. One thread reads the stream. Another one watches the time, and ends it."""
 
-import builtins
 import math
 import os
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -14,7 +12,7 @@ import grpc
 
 from ._connection import Connection, backoff
 from ._durations import Duration, to_seconds
-from ._errors import Error, PermanentError, Reject, Retry, Snooze, log
+from ._errors import Error, PermanentError, Reject, Retry, Snooze, log, ungrouped
 from ._locks import Lock, Locks, place
 from ._waiting import now, wait
 from .v1 import queue_pb2
@@ -42,6 +40,7 @@ class WorkStream:
         if lock is not None and not 1 <= lock <= 43_200:
             raise ValueError("lock must be from 1 to 43,200 seconds")
         self.group = group
+        self.server = connection.server
         self.on_change: Callable[[], object] | None = None
         """Called, in any thread, when there is a new job or the worker has ended."""
         self.ended = threading.Event()
@@ -87,7 +86,7 @@ class WorkStream:
         if lock not in self._locks.running or self._pid != os.getpid():
             return
         if isinstance(result, BaseException):
-            settlement = self._failed(lock, _ungrouped(result))
+            settlement = self._failed(lock, ungrouped(result))
         elif isinstance(result, type) and issubclass(result, BaseException):
             mistake = TypeError(f"the handler has returned the class {result.__name__}; raise it instead")
             settlement = self._failed(lock, mistake)
@@ -221,15 +220,6 @@ class WorkStream:
                 self._locks.tick(time.monotonic())
                 self._has_requests.notify_all()
             time.sleep(_TICK)
-
-
-def _ungrouped(cause: BaseException) -> BaseException:
-    """Returns the first exception of a group, as a `TaskGroup` raises it, if all of them have the same type."""
-    if sys.version_info >= (3, 11) and isinstance(cause, builtins.BaseExceptionGroup):
-        first, *others = map(_ungrouped, cause.exceptions)
-        if all(type(other) is type(first) for other in others):
-            return first
-    return cause
 
 
 def _describe(cause: BaseException) -> str:

@@ -11,7 +11,7 @@ from typing_extensions import Self
 from ._durations import Duration
 from ._handling import IS_ASYNCHRONOUS, check_finished, check_handler
 from ._records import Job
-from ._tracing import traced
+from ._tracing import note_result, traced
 from ._waiting import deadline_in
 from ._work_stream import WorkStream
 
@@ -61,8 +61,9 @@ class Worker:
         try:
             while lock := stream.take():
                 try:
-                    with traced([lock.job], stream.group):
+                    with traced([lock.job], stream.group, stream.server) as span:
                         result = handler(lock.job)
+                        note_result(span, result)
                 except Exception as cause:  # noqa: BLE001 (each failure of the application is an outcome)
                     stream.finish(lock, cause)
                 else:

@@ -43,7 +43,7 @@ from ._records import Data, DelayedRecord, Headers, Position, Record, to_message
 from ._schemas import Convert, Key, Schema, Step, decoding, encoding
 from ._settings import Setting
 from ._subscription import Health
-from ._tracing import traced
+from ._tracing import note_result, traced
 from ._waiting import STEP, Line, deadline_in, now
 
 __all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer", "Worker"]
@@ -392,7 +392,7 @@ class Consumer:
         subscription = self._subscription
         for attempt in itertools.count(1):
             try:
-                with traced(records, subscription.group):
+                with traced(records, subscription.group, subscription.server):
                     result = await _awaited(handler(records[:]))
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
                 if (pause := run.pause(records, cause, attempt)) is None:
@@ -450,7 +450,7 @@ class Consumer:
         until = now() + TRANSACTION_SECONDS
         for handled, record in enumerate(job.records, 1):
             try:
-                with traced([record], self._subscription.group):
+                with traced([record], self._subscription.group, self._subscription.server):
                     result = await _awaited(handler(record, transaction))
             except Exception as cause:
                 raise handler_failed([record], cause) from cause
@@ -530,8 +530,9 @@ class Worker:
     async def _handle(self, handler: Callable[[_records.Job], Awaitable[object]], lock: Lock) -> None:
         try:
             try:
-                with traced([lock.job], self._stream.group):
+                with traced([lock.job], self._stream.group, self._stream.server) as span:
                     result = await _awaited(handler(lock.job))
+                    note_result(span, result)
             except (Exception, asyncio.CancelledError) as cause:  # noqa: BLE001 (each failure is an outcome)
                 self._stream.finish(lock, cause)
             else:
