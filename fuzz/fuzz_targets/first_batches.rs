@@ -12,8 +12,11 @@ use thalweg_core::compression::Compression;
 use thalweg_core::{LeaderEpoch, Timestamp};
 use thalweg_log::storage::{OpenMode, SimStorage, Storage};
 
-const FILES: [(&str, &[u8]); 2] =
-    [("/data/first-batch-checkpoint", b"TWF1"), ("/data/segment-summary-checkpoint", b"TWS1")];
+const FILES: [(&str, &[u8]); 3] = [
+    ("/data/first-batch-checkpoint", b"TWF1"),
+    ("/data/segment-summary-checkpoint", b"TWS1"),
+    ("/data/caught-up-checkpoint", b"TWC1"),
+];
 
 fuzz_target!(|data: &[u8]| {
     let sim = SimStorage::new(1);
@@ -33,5 +36,6 @@ fuzz_target!(|data: &[u8]| {
         file.write_all_at(&mut [IoSlice::new(&bytes)], 0).expect("the disk has no faults");
     }
     let (_manager, log) = open(&sim);
+    log.begin_copying(LeaderEpoch(0), Timestamp(1));
     let _ = log.verify(log.log_start_offset(), 1 << 20);
 });

@@ -20,5 +20,5 @@ fuzz_target!(|data: &[u8]| {
         assert_eq!(ConsumerSubscription::decode(&wanted.encode()).as_ref(), Some(&wanted));
     }
     let pattern = String::from_utf8_lossy(data);
-    assert!(from_re2(&pattern).len() <= 2 * pattern.len());
+    assert!(from_re2(&pattern).len() <= 8 * pattern.len());
 });

@@ -29,6 +29,7 @@ pub fn topic(topic: &TopicImage) -> v1::Topic {
         replication_factor: count(topic.replication_factor()),
         configs: (*topic.overrides).clone().into_iter().collect(),
         internal: topic.internal,
+        warnings: Vec::new(),
     }
 }
 

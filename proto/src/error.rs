@@ -18,6 +18,8 @@ use tonic_types::{BadRequest, ErrorInfo, FieldViolation, RetryInfo};
 
 /// A part of the message of an error that has interrupted a write.
 const WERE_WRITTEN: &str = " records were written; then: ";
+/// The end of the message of an error that concerns only some partitions of a write.
+const OTHERS_WRITTEN: &str = "; records of other partitions may be written";
 
 /// The domain in `google.rpc.ErrorInfo`.
 pub const ERROR_DOMAIN: &str = "thalweg";
@@ -25,10 +27,13 @@ pub const ERROR_DOMAIN: &str = "thalweg";
 pub const CODE_TRAILER: &str = "thalweg-error-code";
 /// The trailer that says whether the same request may succeed: `true` or `false`.
 pub const RETRIABLE_TRAILER: &str = "thalweg-retriable";
-/// The trailer of a retriable error that says whether a write may have happened: `true` or `false`.
+/// The trailer that says whether a write may have happened: `true` or `false`. An error that is not retriable
+/// has it only after a partial write.
 pub const MAYBE_WRITTEN_TRAILER: &str = "thalweg-maybe-written";
-/// The header of an answer that names a part of the request that had no effect. It can be repeated.
+/// The header of an answer that names a part of the request that failed or had no effect. It can be repeated.
 pub const WARNING_HEADER: &str = "thalweg-warning";
+/// The header of a request that turns the error of any item into the status of the call: `true` or `false`.
+pub const FAIL_ON_ANY_ERROR_HEADER: &str = "thalweg-fail-on-any-error";
 /// The delay in the `RetryInfo` of retriable errors.
 const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -177,12 +182,29 @@ impl ApiError {
     /// Says that this many records of the request were written before the error.
     #[must_use]
     pub fn after_written(self, records: usize) -> ApiError {
-        ApiError { message: format!("the first {records}{WERE_WRITTEN}{}", self.message), ..self }
+        let message = format!("the first {records}{WERE_WRITTEN}{}", self.message);
+        self.of_partial_write(message)
     }
 
-    /// Whether the error is one of [`after_written`](Self::after_written).
+    /// Says that the request's records for other partitions may be written.
+    #[must_use]
+    pub fn with_others_written(self) -> ApiError {
+        let message = format!("{}{OTHERS_WRITTEN}", self.message);
+        self.of_partial_write(message)
+    }
+
+    /// Most retriable codes promise that a retry writes nothing twice, so they become `WriteInterrupted`.
+    fn of_partial_write(self, message: String) -> ApiError {
+        if self.retriable() == Retriable::No {
+            return ApiError { message, ..self };
+        }
+        ApiError::new(ErrorCode::WriteInterrupted, message)
+    }
+
+    /// Whether the error is one of [`after_written`](Self::after_written) or
+    /// [`with_others_written`](Self::with_others_written).
     pub fn is_after_written(&self) -> bool {
-        self.message.contains(WERE_WRITTEN)
+        self.message.contains(WERE_WRITTEN) || self.message.ends_with(OTHERS_WRITTEN)
     }
 
     /// Whether a write that got this retriable error may have happened nevertheless.
@@ -211,7 +233,7 @@ impl ApiError {
         let mut trailers = MetadataMap::new();
         trailers.insert(CODE_TRAILER, MetadataValue::from_static(self.code.as_str()));
         trailers.insert(RETRIABLE_TRAILER, text(is_retriable));
-        if is_retriable {
+        if is_retriable || self.is_after_written() {
             trailers.insert(MAYBE_WRITTEN_TRAILER, text(self.maybe_written()));
         }
         trailers

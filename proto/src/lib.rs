@@ -4,15 +4,19 @@
 pub mod access;
 pub mod codec;
 pub mod convert;
+#[cfg(test)]
+mod descriptors;
 pub mod error;
 pub mod features;
 mod header;
+pub mod item_errors;
 mod lag;
 mod queue;
 mod reply;
 pub mod scan;
 pub mod schema_calls;
 mod secrets;
+pub mod topic_ids;
 mod unary;
 
 pub use error::{ApiError, Detail, grpc_code};

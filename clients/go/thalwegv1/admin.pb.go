@@ -402,8 +402,10 @@ type CreateTopicResult struct {
 	PartitionCount int32 `protobuf:"varint,4,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
 	// How many replicas its first partition has, or would have without `validate_only`. 0 with an error.
 	ReplicationFactor int32 `protobuf:"varint,5,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As in Topic. Also set with `validate_only`.
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTopicResult) Reset() {
@@ -469,6 +471,13 @@ func (x *CreateTopicResult) GetReplicationFactor() int32 {
 		return x.ReplicationFactor
 	}
 	return 0
+}
+
+func (x *CreateTopicResult) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // Topics to delete.
@@ -1447,7 +1456,10 @@ type Topic struct {
 	// Configuration keys that are set on the topic. All other keys have their default.
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether the topic is internal.
-	Internal      bool `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
+	Internal bool `protobuf:"varint,6,opt,name=internal,proto3" json:"internal,omitempty"`
+	// The topic's risks of losing records (see DurabilityRisk) with their remedies, for people to read. Only in
+	// the responses of AdminService's CreateTopics, CreatePartitions and DescribeTopics.
+	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1522,6 +1534,13 @@ func (x *Topic) GetInternal() bool {
 		return x.Internal
 	}
 	return false
+}
+
+func (x *Topic) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // A partition.
@@ -2042,8 +2061,10 @@ type AlterConfigsResponse struct {
 	Configs map[string]string `protobuf:"bytes,1,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The version of the metadata that holds the change.
 	MetadataVersion uint64 `protobuf:"varint,2,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// As in Topic, after the change. Also set with `validate_only`.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlterConfigsResponse) Reset() {
@@ -2088,6 +2109,13 @@ func (x *AlterConfigsResponse) GetMetadataVersion() uint64 {
 		return x.MetadataVersion
 	}
 	return 0
+}
+
+func (x *AlterConfigsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // The records to delete.
@@ -5526,13 +5554,14 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"broker_ids\x18\x01 \x03(\x05R\tbrokerIds\"z\n" +
 	"\x14CreateTopicsResponse\x127\n" +
 	"\aresults\x18\x01 \x03(\v2\x1d.thalweg.v1.CreateTopicResultR\aresults\x12)\n" +
-	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"\xd1\x01\n" +
+	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"\xed\x01\n" +
 	"\x11CreateTopicResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x05topic\x18\x02 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12'\n" +
 	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12'\n" +
 	"\x0fpartition_count\x18\x04 \x01(\x05R\x0epartitionCount\x12-\n" +
-	"\x12replication_factor\x18\x05 \x01(\x05R\x11replicationFactor\"f\n" +
+	"\x12replication_factor\x18\x05 \x01(\x05R\x11replicationFactor\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"f\n" +
 	"\x13DeleteTopicsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x12\x14\n" +
@@ -5591,7 +5620,7 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x13DescribeTopicResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x05topic\x18\x02 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xae\x02\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xca\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\tR\atopicId\x125\n" +
@@ -5600,7 +5629,8 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"partitions\x12-\n" +
 	"\x12replication_factor\x18\x04 \x01(\x05R\x11replicationFactor\x128\n" +
 	"\aconfigs\x18\x05 \x03(\v2\x1e.thalweg.v1.Topic.ConfigsEntryR\aconfigs\x12\x1a\n" +
-	"\binternal\x18\x06 \x01(\bR\binternal\x1a:\n" +
+	"\binternal\x18\x06 \x01(\bR\binternal\x12\x1a\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x02\n" +
@@ -5641,10 +5671,11 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc6\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe2\x01\n" +
 	"\x14AlterConfigsResponse\x12G\n" +
 	"\aconfigs\x18\x01 \x03(\v2-.thalweg.v1.AlterConfigsResponse.ConfigsEntryR\aconfigs\x12)\n" +
-	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\x1a:\n" +
+	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x01\n" +

@@ -21,6 +21,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Reasons why a topic can lose acknowledged records.
+type DurabilityRisk int32
+
+const (
+	// A risk that this version does not know.
+	DurabilityRisk_DURABILITY_RISK_UNSPECIFIED DurabilityRisk = 0
+	// A partition has one replica, although the cluster has three or more brokers.
+	DurabilityRisk_DURABILITY_RISK_SINGLE_REPLICA DurabilityRisk = 1
+	// A partition has fewer replicas than min.insync.replicas. Writes wait only for the replicas that it has.
+	DurabilityRisk_DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS DurabilityRisk = 2
+)
+
+// Enum value maps for DurabilityRisk.
+var (
+	DurabilityRisk_name = map[int32]string{
+		0: "DURABILITY_RISK_UNSPECIFIED",
+		1: "DURABILITY_RISK_SINGLE_REPLICA",
+		2: "DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS",
+	}
+	DurabilityRisk_value = map[string]int32{
+		"DURABILITY_RISK_UNSPECIFIED":               0,
+		"DURABILITY_RISK_SINGLE_REPLICA":            1,
+		"DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS": 2,
+	}
+)
+
+func (x DurabilityRisk) Enum() *DurabilityRisk {
+	p := new(DurabilityRisk)
+	*p = x
+	return p
+}
+
+func (x DurabilityRisk) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DurabilityRisk) Descriptor() protoreflect.EnumDescriptor {
+	return file_thalweg_v1_cluster_proto_enumTypes[0].Descriptor()
+}
+
+func (DurabilityRisk) Type() protoreflect.EnumType {
+	return &file_thalweg_v1_cluster_proto_enumTypes[0]
+}
+
+func (x DurabilityRisk) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DurabilityRisk.Descriptor instead.
+func (DurabilityRisk) EnumDescriptor() ([]byte, []int) {
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{0}
+}
+
 // Kinds of problems.
 type ProblemKind int32
 
@@ -86,11 +139,11 @@ func (x ProblemKind) String() string {
 }
 
 func (ProblemKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_thalweg_v1_cluster_proto_enumTypes[0].Descriptor()
+	return file_thalweg_v1_cluster_proto_enumTypes[1].Descriptor()
 }
 
 func (ProblemKind) Type() protoreflect.EnumType {
-	return &file_thalweg_v1_cluster_proto_enumTypes[0]
+	return &file_thalweg_v1_cluster_proto_enumTypes[1]
 }
 
 func (x ProblemKind) Number() protoreflect.EnumNumber {
@@ -99,7 +152,7 @@ func (x ProblemKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProblemKind.Descriptor instead.
 func (ProblemKind) EnumDescriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{0}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{1}
 }
 
 // Has no options.
@@ -172,8 +225,11 @@ type DescribeClusterResponse struct {
 	// What makes the brokers unsafe in an open network, certificates that expire within 14 days, and identity
 	// providers that do not answer, one sentence each. The cluster works anyway.
 	SecurityWarnings []string `protobuf:"bytes,14,rep,name=security_warnings,json=securityWarnings,proto3" json:"security_warnings,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Topics that are less durable than the cluster allows or their settings suggest: at most one entry of each
+	// kind. The cluster works anyway. Empty for a caller who may not describe the cluster.
+	DurabilityWarnings []*DurabilityWarning `protobuf:"bytes,15,rep,name=durability_warnings,json=durabilityWarnings,proto3" json:"durability_warnings,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DescribeClusterResponse) Reset() {
@@ -304,6 +360,96 @@ func (x *DescribeClusterResponse) GetSecurityWarnings() []string {
 	return nil
 }
 
+func (x *DescribeClusterResponse) GetDurabilityWarnings() []*DurabilityWarning {
+	if x != nil {
+		return x.DurabilityWarnings
+	}
+	return nil
+}
+
+// The topics that have the same risk of losing records. Only internal topics and those that the caller may
+// describe are counted.
+type DurabilityWarning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The risk.
+	Risk DurabilityRisk `protobuf:"varint,1,opt,name=risk,proto3,enum=thalweg.v1.DurabilityRisk" json:"risk,omitempty"`
+	// The number of topics.
+	TopicCount uint32 `protobuf:"varint,2,opt,name=topic_count,json=topicCount,proto3" json:"topic_count,omitempty"`
+	// The first 10 topics, by name.
+	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	// One sentence with the number of topics and the risk. It names no topic.
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// A command or a step that helps.
+	Remedy        string `protobuf:"bytes,5,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DurabilityWarning) Reset() {
+	*x = DurabilityWarning{}
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DurabilityWarning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DurabilityWarning) ProtoMessage() {}
+
+func (x *DurabilityWarning) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DurabilityWarning.ProtoReflect.Descriptor instead.
+func (*DurabilityWarning) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DurabilityWarning) GetRisk() DurabilityRisk {
+	if x != nil {
+		return x.Risk
+	}
+	return DurabilityRisk_DURABILITY_RISK_UNSPECIFIED
+}
+
+func (x *DurabilityWarning) GetTopicCount() uint32 {
+	if x != nil {
+		return x.TopicCount
+	}
+	return 0
+}
+
+func (x *DurabilityWarning) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DurabilityWarning) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *DurabilityWarning) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
 // A problem on a broker that stays until it is repaired.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -323,7 +469,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[2]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -335,7 +481,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[2]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -348,7 +494,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Problem) GetKind() ProblemKind {
@@ -400,7 +546,7 @@ type GroupsWait struct {
 
 func (x *GroupsWait) Reset() {
 	*x = GroupsWait{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[3]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -412,7 +558,7 @@ func (x *GroupsWait) String() string {
 func (*GroupsWait) ProtoMessage() {}
 
 func (x *GroupsWait) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[3]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -425,7 +571,7 @@ func (x *GroupsWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsWait.ProtoReflect.Descriptor instead.
 func (*GroupsWait) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupsWait) GetBrokers() uint32 {
@@ -481,7 +627,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[4]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +639,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[4]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +652,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Broker) GetId() int32 {
@@ -623,7 +769,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[5]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +781,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[5]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +794,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Coordinator) GetId() int32 {
@@ -718,7 +864,7 @@ type Controller struct {
 
 func (x *Controller) Reset() {
 	*x = Controller{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[6]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +876,7 @@ func (x *Controller) String() string {
 func (*Controller) ProtoMessage() {}
 
 func (x *Controller) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[6]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +889,7 @@ func (x *Controller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Controller.ProtoReflect.Descriptor instead.
 func (*Controller) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Controller) GetId() uint64 {
@@ -783,7 +929,7 @@ type DescribeBrokerRequest struct {
 
 func (x *DescribeBrokerRequest) Reset() {
 	*x = DescribeBrokerRequest{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[7]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +941,7 @@ func (x *DescribeBrokerRequest) String() string {
 func (*DescribeBrokerRequest) ProtoMessage() {}
 
 func (x *DescribeBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[7]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +954,7 @@ func (x *DescribeBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DescribeBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 // Describes the broker that answers.
@@ -841,7 +987,7 @@ type DescribeBrokerResponse struct {
 
 func (x *DescribeBrokerResponse) Reset() {
 	*x = DescribeBrokerResponse{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[8]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +999,7 @@ func (x *DescribeBrokerResponse) String() string {
 func (*DescribeBrokerResponse) ProtoMessage() {}
 
 func (x *DescribeBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[8]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +1012,7 @@ func (x *DescribeBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeBrokerResponse.ProtoReflect.Descriptor instead.
 func (*DescribeBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DescribeBrokerResponse) GetId() int32 {
@@ -962,7 +1108,7 @@ type LogDirectory struct {
 
 func (x *LogDirectory) Reset() {
 	*x = LogDirectory{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[9]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1120,7 @@ func (x *LogDirectory) String() string {
 func (*LogDirectory) ProtoMessage() {}
 
 func (x *LogDirectory) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[9]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1133,7 @@ func (x *LogDirectory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDirectory.ProtoReflect.Descriptor instead.
 func (*LogDirectory) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LogDirectory) GetPath() string {
@@ -1053,7 +1199,7 @@ type DescribeUsageRequest struct {
 
 func (x *DescribeUsageRequest) Reset() {
 	*x = DescribeUsageRequest{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1211,7 @@ func (x *DescribeUsageRequest) String() string {
 func (*DescribeUsageRequest) ProtoMessage() {}
 
 func (x *DescribeUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1224,7 @@ func (x *DescribeUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeUsageRequest.ProtoReflect.Descriptor instead.
 func (*DescribeUsageRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DescribeUsageRequest) GetTopics() []string {
@@ -1106,7 +1252,7 @@ type DescribeUsageResponse struct {
 
 func (x *DescribeUsageResponse) Reset() {
 	*x = DescribeUsageResponse{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1264,7 @@ func (x *DescribeUsageResponse) String() string {
 func (*DescribeUsageResponse) ProtoMessage() {}
 
 func (x *DescribeUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1277,7 @@ func (x *DescribeUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeUsageResponse.ProtoReflect.Descriptor instead.
 func (*DescribeUsageResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DescribeUsageResponse) GetBrokers() []*BrokerUsage {
@@ -1148,7 +1294,7 @@ type BrokerUsage struct {
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
 	// Why the broker has not answered. The other fields are then not set.
 	Error *Error `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// Those of the named topics that have a replica on the broker, ordered by name.
+	// Those of the named topics that have a replica on the broker or were read through it, ordered by name.
 	Topics []*Usage `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
 	// With include_brokers: the sum of all topics that are not internal.
 	Total *Usage `protobuf:"bytes,4,opt,name=total,proto3" json:"total,omitempty"`
@@ -1160,7 +1306,7 @@ type BrokerUsage struct {
 
 func (x *BrokerUsage) Reset() {
 	*x = BrokerUsage{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1318,7 @@ func (x *BrokerUsage) String() string {
 func (*BrokerUsage) ProtoMessage() {}
 
 func (x *BrokerUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1331,7 @@ func (x *BrokerUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerUsage.ProtoReflect.Descriptor instead.
 func (*BrokerUsage) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BrokerUsage) GetBrokerId() int32 {
@@ -1239,23 +1385,26 @@ type Usage struct {
 	RecordsIn uint64 `protobuf:"varint,5,opt,name=records_in,json=recordsIn,proto3" json:"records_in,omitempty"`
 	// Bytes that producers have written, as stored.
 	BytesIn uint64 `protobuf:"varint,6,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
-	// Records that consumers have read.
+	// Records that the broker has sent to its clients, also from the replicas of other brokers.
 	RecordsOut uint64 `protobuf:"varint,7,opt,name=records_out,json=recordsOut,proto3" json:"records_out,omitempty"`
-	// Bytes that consumers have read.
+	// The size of these records as sent, in bytes.
 	BytesOut uint64 `protobuf:"varint,8,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
 	// The size of the led partitions in the object store, in bytes. Many records are also on the disks.
 	RemoteBytes uint64 `protobuf:"varint,9,opt,name=remote_bytes,json=remoteBytes,proto3" json:"remote_bytes,omitempty"`
 	// With remote.storage.enable: the bytes of the led partitions that are not uploaded yet.
 	UploadLagBytes uint64 `protobuf:"varint,10,opt,name=upload_lag_bytes,json=uploadLagBytes,proto3" json:"upload_lag_bytes,omitempty"`
 	// With remote.storage.enable: how long the oldest closed segment has waited for its upload, in milliseconds.
-	UploadLagMs   uint64 `protobuf:"varint,11,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
+	UploadLagMs uint64 `protobuf:"varint,11,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
+	// The size of the led partitions on the disks and in the object store, in bytes. A record that is in both counts
+	// once. Absent: the broker leads no partition, or is older than 0.11.0.
+	TotalBytes    *uint64 `protobuf:"varint,12,opt,name=total_bytes,json=totalBytes,proto3,oneof" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1416,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1429,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Usage) GetTopic() string {
@@ -1360,6 +1509,13 @@ func (x *Usage) GetUploadLagMs() uint64 {
 	return 0
 }
 
+func (x *Usage) GetTotalBytes() uint64 {
+	if x != nil && x.TotalBytes != nil {
+		return *x.TotalBytes
+	}
+	return 0
+}
+
 // The topics whose metadata is requested.
 type MetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1372,7 +1528,7 @@ type MetadataRequest struct {
 
 func (x *MetadataRequest) Reset() {
 	*x = MetadataRequest{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[14]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1540,7 @@ func (x *MetadataRequest) String() string {
 func (*MetadataRequest) ProtoMessage() {}
 
 func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[14]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1553,7 @@ func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataRequest.ProtoReflect.Descriptor instead.
 func (*MetadataRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MetadataRequest) GetTopics() []string {
@@ -1426,7 +1582,7 @@ type MetadataResponse struct {
 
 func (x *MetadataResponse) Reset() {
 	*x = MetadataResponse{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1594,7 @@ func (x *MetadataResponse) String() string {
 func (*MetadataResponse) ProtoMessage() {}
 
 func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[15]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1607,7 @@ func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataResponse.ProtoReflect.Descriptor instead.
 func (*MetadataResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MetadataResponse) GetClusterId() string {
@@ -1501,7 +1657,7 @@ type WatchMetadataRequest struct {
 
 func (x *WatchMetadataRequest) Reset() {
 	*x = WatchMetadataRequest{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[16]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1669,7 @@ func (x *WatchMetadataRequest) String() string {
 func (*WatchMetadataRequest) ProtoMessage() {}
 
 func (x *WatchMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[16]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1682,7 @@ func (x *WatchMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMetadataRequest.ProtoReflect.Descriptor instead.
 func (*WatchMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchMetadataRequest) GetTopics() []string {
@@ -1547,7 +1703,7 @@ type WatchMetadataResponse struct {
 
 func (x *WatchMetadataResponse) Reset() {
 	*x = WatchMetadataResponse{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[17]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1715,7 @@ func (x *WatchMetadataResponse) String() string {
 func (*WatchMetadataResponse) ProtoMessage() {}
 
 func (x *WatchMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[17]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1728,7 @@ func (x *WatchMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMetadataResponse.ProtoReflect.Descriptor instead.
 func (*WatchMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WatchMetadataResponse) GetMetadata() *MetadataResponse {
@@ -1588,7 +1744,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18thalweg/v1/cluster.proto\x12\n" +
 	"thalweg.v1\x1a\x16thalweg/v1/admin.proto\x1a\x17thalweg/v1/common.proto\"\x18\n" +
-	"\x16DescribeClusterRequest\"\xb3\x05\n" +
+	"\x16DescribeClusterRequest\"\x83\x06\n" +
 	"\x17DescribeClusterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12,\n" +
@@ -1607,7 +1763,15 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\vgroups_wait\x18\f \x01(\v2\x16.thalweg.v1.GroupsWaitR\n" +
 	"groupsWait\x12/\n" +
 	"\bproblems\x18\r \x03(\v2\x13.thalweg.v1.ProblemR\bproblems\x12+\n" +
-	"\x11security_warnings\x18\x0e \x03(\tR\x10securityWarnings\"\x9f\x01\n" +
+	"\x11security_warnings\x18\x0e \x03(\tR\x10securityWarnings\x12N\n" +
+	"\x13durability_warnings\x18\x0f \x03(\v2\x1d.thalweg.v1.DurabilityWarningR\x12durabilityWarnings\"\xae\x01\n" +
+	"\x11DurabilityWarning\x12.\n" +
+	"\x04risk\x18\x01 \x01(\x0e2\x1a.thalweg.v1.DurabilityRiskR\x04risk\x12\x1f\n" +
+	"\vtopic_count\x18\x02 \x01(\rR\n" +
+	"topicCount\x12\x16\n" +
+	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
+	"\x06remedy\x18\x05 \x01(\tR\x06remedy\"\x9f\x01\n" +
 	"\aProblem\x12+\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x17.thalweg.v1.ProblemKindR\x04kind\x12\x1b\n" +
 	"\tbroker_id\x18\x02 \x01(\x05R\bbrokerId\x12\x18\n" +
@@ -1681,7 +1845,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12)\n" +
 	"\x06topics\x18\x03 \x03(\v2\x11.thalweg.v1.UsageR\x06topics\x12'\n" +
 	"\x05total\x18\x04 \x01(\v2\x11.thalweg.v1.UsageR\x05total\x12:\n" +
-	"\x06broker\x18\x05 \x01(\v2\".thalweg.v1.DescribeBrokerResponseR\x06broker\"\xe4\x02\n" +
+	"\x06broker\x18\x05 \x01(\v2\".thalweg.v1.DescribeBrokerResponseR\x06broker\"\x9a\x03\n" +
 	"\x05Usage\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x0eled_partitions\x18\x02 \x01(\rR\rledPartitions\x12\x1b\n" +
@@ -1696,7 +1860,10 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\fremote_bytes\x18\t \x01(\x04R\vremoteBytes\x12(\n" +
 	"\x10upload_lag_bytes\x18\n" +
 	" \x01(\x04R\x0euploadLagBytes\x12\"\n" +
-	"\rupload_lag_ms\x18\v \x01(\x04R\vuploadLagMs\")\n" +
+	"\rupload_lag_ms\x18\v \x01(\x04R\vuploadLagMs\x12$\n" +
+	"\vtotal_bytes\x18\f \x01(\x04H\x00R\n" +
+	"totalBytes\x88\x01\x01B\x0e\n" +
+	"\f_total_bytes\")\n" +
 	"\x0fMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"\xd9\x01\n" +
 	"\x10MetadataResponse\x12\x1d\n" +
@@ -1709,7 +1876,11 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x14WatchMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"Q\n" +
 	"\x15WatchMetadataResponse\x128\n" +
-	"\bmetadata\x18\x01 \x01(\v2\x1c.thalweg.v1.MetadataResponseR\bmetadata*\xc9\x02\n" +
+	"\bmetadata\x18\x01 \x01(\v2\x1c.thalweg.v1.MetadataResponseR\bmetadata*\x84\x01\n" +
+	"\x0eDurabilityRisk\x12\x1f\n" +
+	"\x1bDURABILITY_RISK_UNSPECIFIED\x10\x00\x12\"\n" +
+	"\x1eDURABILITY_RISK_SINGLE_REPLICA\x10\x01\x12-\n" +
+	")DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xc9\x02\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n" +
@@ -1741,63 +1912,67 @@ func file_thalweg_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_cluster_proto_rawDescData
 }
 
-var file_thalweg_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_thalweg_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_thalweg_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_thalweg_v1_cluster_proto_goTypes = []any{
-	(ProblemKind)(0),                // 0: thalweg.v1.ProblemKind
-	(*DescribeClusterRequest)(nil),  // 1: thalweg.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil), // 2: thalweg.v1.DescribeClusterResponse
-	(*Problem)(nil),                 // 3: thalweg.v1.Problem
-	(*GroupsWait)(nil),              // 4: thalweg.v1.GroupsWait
-	(*Broker)(nil),                  // 5: thalweg.v1.Broker
-	(*Coordinator)(nil),             // 6: thalweg.v1.Coordinator
-	(*Controller)(nil),              // 7: thalweg.v1.Controller
-	(*DescribeBrokerRequest)(nil),   // 8: thalweg.v1.DescribeBrokerRequest
-	(*DescribeBrokerResponse)(nil),  // 9: thalweg.v1.DescribeBrokerResponse
-	(*LogDirectory)(nil),            // 10: thalweg.v1.LogDirectory
-	(*DescribeUsageRequest)(nil),    // 11: thalweg.v1.DescribeUsageRequest
-	(*DescribeUsageResponse)(nil),   // 12: thalweg.v1.DescribeUsageResponse
-	(*BrokerUsage)(nil),             // 13: thalweg.v1.BrokerUsage
-	(*Usage)(nil),                   // 14: thalweg.v1.Usage
-	(*MetadataRequest)(nil),         // 15: thalweg.v1.MetadataRequest
-	(*MetadataResponse)(nil),        // 16: thalweg.v1.MetadataResponse
-	(*WatchMetadataRequest)(nil),    // 17: thalweg.v1.WatchMetadataRequest
-	(*WatchMetadataResponse)(nil),   // 18: thalweg.v1.WatchMetadataResponse
-	(*Error)(nil),                   // 19: thalweg.v1.Error
-	(*DescribeTopicResult)(nil),     // 20: thalweg.v1.DescribeTopicResult
+	(DurabilityRisk)(0),             // 0: thalweg.v1.DurabilityRisk
+	(ProblemKind)(0),                // 1: thalweg.v1.ProblemKind
+	(*DescribeClusterRequest)(nil),  // 2: thalweg.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil), // 3: thalweg.v1.DescribeClusterResponse
+	(*DurabilityWarning)(nil),       // 4: thalweg.v1.DurabilityWarning
+	(*Problem)(nil),                 // 5: thalweg.v1.Problem
+	(*GroupsWait)(nil),              // 6: thalweg.v1.GroupsWait
+	(*Broker)(nil),                  // 7: thalweg.v1.Broker
+	(*Coordinator)(nil),             // 8: thalweg.v1.Coordinator
+	(*Controller)(nil),              // 9: thalweg.v1.Controller
+	(*DescribeBrokerRequest)(nil),   // 10: thalweg.v1.DescribeBrokerRequest
+	(*DescribeBrokerResponse)(nil),  // 11: thalweg.v1.DescribeBrokerResponse
+	(*LogDirectory)(nil),            // 12: thalweg.v1.LogDirectory
+	(*DescribeUsageRequest)(nil),    // 13: thalweg.v1.DescribeUsageRequest
+	(*DescribeUsageResponse)(nil),   // 14: thalweg.v1.DescribeUsageResponse
+	(*BrokerUsage)(nil),             // 15: thalweg.v1.BrokerUsage
+	(*Usage)(nil),                   // 16: thalweg.v1.Usage
+	(*MetadataRequest)(nil),         // 17: thalweg.v1.MetadataRequest
+	(*MetadataResponse)(nil),        // 18: thalweg.v1.MetadataResponse
+	(*WatchMetadataRequest)(nil),    // 19: thalweg.v1.WatchMetadataRequest
+	(*WatchMetadataResponse)(nil),   // 20: thalweg.v1.WatchMetadataResponse
+	(*Error)(nil),                   // 21: thalweg.v1.Error
+	(*DescribeTopicResult)(nil),     // 22: thalweg.v1.DescribeTopicResult
 }
 var file_thalweg_v1_cluster_proto_depIdxs = []int32{
-	5,  // 0: thalweg.v1.DescribeClusterResponse.brokers:type_name -> thalweg.v1.Broker
-	7,  // 1: thalweg.v1.DescribeClusterResponse.controllers:type_name -> thalweg.v1.Controller
-	6,  // 2: thalweg.v1.DescribeClusterResponse.coordinators:type_name -> thalweg.v1.Coordinator
-	4,  // 3: thalweg.v1.DescribeClusterResponse.groups_wait:type_name -> thalweg.v1.GroupsWait
-	3,  // 4: thalweg.v1.DescribeClusterResponse.problems:type_name -> thalweg.v1.Problem
-	0,  // 5: thalweg.v1.Problem.kind:type_name -> thalweg.v1.ProblemKind
-	10, // 6: thalweg.v1.DescribeBrokerResponse.log_directories:type_name -> thalweg.v1.LogDirectory
-	3,  // 7: thalweg.v1.DescribeBrokerResponse.problems:type_name -> thalweg.v1.Problem
-	13, // 8: thalweg.v1.DescribeUsageResponse.brokers:type_name -> thalweg.v1.BrokerUsage
-	19, // 9: thalweg.v1.BrokerUsage.error:type_name -> thalweg.v1.Error
-	14, // 10: thalweg.v1.BrokerUsage.topics:type_name -> thalweg.v1.Usage
-	14, // 11: thalweg.v1.BrokerUsage.total:type_name -> thalweg.v1.Usage
-	9,  // 12: thalweg.v1.BrokerUsage.broker:type_name -> thalweg.v1.DescribeBrokerResponse
-	5,  // 13: thalweg.v1.MetadataResponse.brokers:type_name -> thalweg.v1.Broker
-	20, // 14: thalweg.v1.MetadataResponse.topics:type_name -> thalweg.v1.DescribeTopicResult
-	16, // 15: thalweg.v1.WatchMetadataResponse.metadata:type_name -> thalweg.v1.MetadataResponse
-	1,  // 16: thalweg.v1.ClusterService.DescribeCluster:input_type -> thalweg.v1.DescribeClusterRequest
-	8,  // 17: thalweg.v1.ClusterService.DescribeBroker:input_type -> thalweg.v1.DescribeBrokerRequest
-	11, // 18: thalweg.v1.ClusterService.DescribeUsage:input_type -> thalweg.v1.DescribeUsageRequest
-	15, // 19: thalweg.v1.ClusterService.Metadata:input_type -> thalweg.v1.MetadataRequest
-	17, // 20: thalweg.v1.ClusterService.WatchMetadata:input_type -> thalweg.v1.WatchMetadataRequest
-	2,  // 21: thalweg.v1.ClusterService.DescribeCluster:output_type -> thalweg.v1.DescribeClusterResponse
-	9,  // 22: thalweg.v1.ClusterService.DescribeBroker:output_type -> thalweg.v1.DescribeBrokerResponse
-	12, // 23: thalweg.v1.ClusterService.DescribeUsage:output_type -> thalweg.v1.DescribeUsageResponse
-	16, // 24: thalweg.v1.ClusterService.Metadata:output_type -> thalweg.v1.MetadataResponse
-	18, // 25: thalweg.v1.ClusterService.WatchMetadata:output_type -> thalweg.v1.WatchMetadataResponse
-	21, // [21:26] is the sub-list for method output_type
-	16, // [16:21] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	7,  // 0: thalweg.v1.DescribeClusterResponse.brokers:type_name -> thalweg.v1.Broker
+	9,  // 1: thalweg.v1.DescribeClusterResponse.controllers:type_name -> thalweg.v1.Controller
+	8,  // 2: thalweg.v1.DescribeClusterResponse.coordinators:type_name -> thalweg.v1.Coordinator
+	6,  // 3: thalweg.v1.DescribeClusterResponse.groups_wait:type_name -> thalweg.v1.GroupsWait
+	5,  // 4: thalweg.v1.DescribeClusterResponse.problems:type_name -> thalweg.v1.Problem
+	4,  // 5: thalweg.v1.DescribeClusterResponse.durability_warnings:type_name -> thalweg.v1.DurabilityWarning
+	0,  // 6: thalweg.v1.DurabilityWarning.risk:type_name -> thalweg.v1.DurabilityRisk
+	1,  // 7: thalweg.v1.Problem.kind:type_name -> thalweg.v1.ProblemKind
+	12, // 8: thalweg.v1.DescribeBrokerResponse.log_directories:type_name -> thalweg.v1.LogDirectory
+	5,  // 9: thalweg.v1.DescribeBrokerResponse.problems:type_name -> thalweg.v1.Problem
+	15, // 10: thalweg.v1.DescribeUsageResponse.brokers:type_name -> thalweg.v1.BrokerUsage
+	21, // 11: thalweg.v1.BrokerUsage.error:type_name -> thalweg.v1.Error
+	16, // 12: thalweg.v1.BrokerUsage.topics:type_name -> thalweg.v1.Usage
+	16, // 13: thalweg.v1.BrokerUsage.total:type_name -> thalweg.v1.Usage
+	11, // 14: thalweg.v1.BrokerUsage.broker:type_name -> thalweg.v1.DescribeBrokerResponse
+	7,  // 15: thalweg.v1.MetadataResponse.brokers:type_name -> thalweg.v1.Broker
+	22, // 16: thalweg.v1.MetadataResponse.topics:type_name -> thalweg.v1.DescribeTopicResult
+	18, // 17: thalweg.v1.WatchMetadataResponse.metadata:type_name -> thalweg.v1.MetadataResponse
+	2,  // 18: thalweg.v1.ClusterService.DescribeCluster:input_type -> thalweg.v1.DescribeClusterRequest
+	10, // 19: thalweg.v1.ClusterService.DescribeBroker:input_type -> thalweg.v1.DescribeBrokerRequest
+	13, // 20: thalweg.v1.ClusterService.DescribeUsage:input_type -> thalweg.v1.DescribeUsageRequest
+	17, // 21: thalweg.v1.ClusterService.Metadata:input_type -> thalweg.v1.MetadataRequest
+	19, // 22: thalweg.v1.ClusterService.WatchMetadata:input_type -> thalweg.v1.WatchMetadataRequest
+	3,  // 23: thalweg.v1.ClusterService.DescribeCluster:output_type -> thalweg.v1.DescribeClusterResponse
+	11, // 24: thalweg.v1.ClusterService.DescribeBroker:output_type -> thalweg.v1.DescribeBrokerResponse
+	14, // 25: thalweg.v1.ClusterService.DescribeUsage:output_type -> thalweg.v1.DescribeUsageResponse
+	18, // 26: thalweg.v1.ClusterService.Metadata:output_type -> thalweg.v1.MetadataResponse
+	20, // 27: thalweg.v1.ClusterService.WatchMetadata:output_type -> thalweg.v1.WatchMetadataResponse
+	23, // [23:28] is the sub-list for method output_type
+	18, // [18:23] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cluster_proto_init() }
@@ -1807,13 +1982,14 @@ func file_thalweg_v1_cluster_proto_init() {
 	}
 	file_thalweg_v1_admin_proto_init()
 	file_thalweg_v1_common_proto_init()
+	file_thalweg_v1_cluster_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cluster_proto_rawDesc), len(file_thalweg_v1_cluster_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   18,
+			NumEnums:      2,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

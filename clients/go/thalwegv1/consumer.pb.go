@@ -1873,7 +1873,10 @@ type ListOffsetsResult struct {
 	// The first offset that still exists. Records before it cannot be read. Absent: not known.
 	LogStartOffset *int64 `protobuf:"varint,7,opt,name=log_start_offset,json=logStartOffset,proto3,oneof" json:"log_start_offset,omitempty"`
 	// The size of the partition's segment files on its leader, in bytes. Absent: not known.
-	LogBytes      *int64 `protobuf:"varint,8,opt,name=log_bytes,json=logBytes,proto3,oneof" json:"log_bytes,omitempty"`
+	LogBytes *int64 `protobuf:"varint,8,opt,name=log_bytes,json=logBytes,proto3,oneof" json:"log_bytes,omitempty"`
+	// The size of the partition on its leader and in the object store, in bytes. A record that is in both counts once.
+	// Absent: not known.
+	TotalBytes    *int64 `protobuf:"varint,9,opt,name=total_bytes,json=totalBytes,proto3,oneof" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1960,6 +1963,13 @@ func (x *ListOffsetsResult) GetLogStartOffset() int64 {
 func (x *ListOffsetsResult) GetLogBytes() int64 {
 	if x != nil && x.LogBytes != nil {
 		return *x.LogBytes
+	}
+	return 0
+}
+
+func (x *ListOffsetsResult) GetTotalBytes() int64 {
+	if x != nil && x.TotalBytes != nil {
+		return *x.TotalBytes
 	}
 	return 0
 }
@@ -2606,7 +2616,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"fromOffsetB\x13\n" +
 	"\x11_min_leader_epoch\"N\n" +
 	"\x13ListOffsetsResponse\x127\n" +
-	"\aresults\x18\x01 \x03(\v2\x1d.thalweg.v1.ListOffsetsResultR\aresults\"\xc2\x02\n" +
+	"\aresults\x18\x01 \x03(\v2\x1d.thalweg.v1.ListOffsetsResultR\aresults\"\xf8\x02\n" +
 	"\x11ListOffsetsResult\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -2615,10 +2625,13 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x05 \x01(\x05R\vleaderEpoch\x12'\n" +
 	"\x05error\x18\x06 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12-\n" +
 	"\x10log_start_offset\x18\a \x01(\x03H\x00R\x0elogStartOffset\x88\x01\x01\x12 \n" +
-	"\tlog_bytes\x18\b \x01(\x03H\x01R\blogBytes\x88\x01\x01B\x13\n" +
+	"\tlog_bytes\x18\b \x01(\x03H\x01R\blogBytes\x88\x01\x01\x12$\n" +
+	"\vtotal_bytes\x18\t \x01(\x03H\x02R\n" +
+	"totalBytes\x88\x01\x01B\x13\n" +
 	"\x11_log_start_offsetB\f\n" +
 	"\n" +
-	"_log_bytes\"\x86\x04\n" +
+	"_log_bytesB\x0e\n" +
+	"\f_total_bytes\"\x86\x04\n" +
 	"\rSearchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12/\n" +

@@ -131,9 +131,13 @@ type ProduceRequest struct {
 	ExpectedOffset *int64 `protobuf:"varint,13,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// Makes retries safe for plain records with `expected_offset` and without `producer`. Choose a text of at most 249
 	// bytes that no other write has, such as a UUID, and repeat it in each retry.
-	WriteId       string `protobuf:"bytes,14,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WriteId string `protobuf:"bytes,14,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
+	// Fails the request if any of its partitions fails. Set this unless you check the `error` of each result. The records
+	// of the other partitions stay written: a status then has `thalweg-maybe-written: true`. No effect with ACKS_NONE. The
+	// broker that you call must have version 0.11 or later; an older one only sets the errors of the results.
+	FailOnAnyError bool `protobuf:"varint,15,opt,name=fail_on_any_error,json=failOnAnyError,proto3" json:"fail_on_any_error,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -273,6 +277,13 @@ func (x *ProduceRequest) GetWriteId() string {
 		return x.WriteId
 	}
 	return ""
+}
+
+func (x *ProduceRequest) GetFailOnAnyError() bool {
+	if x != nil {
+		return x.FailOnAnyError
+	}
+	return false
 }
 
 type isProduceRequest_Payload interface {
@@ -464,7 +475,7 @@ func (x *ProducerSequence) GetSequence() int32 {
 // The result of a write.
 type ProduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One entry for each partition with written records. Exactly one if the request names a partition.
+	// One entry for each partition of the records. Exactly one if the request names a partition.
 	Results []*ProduceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// The position of each plain record, in the order of the request. Empty for a record_batch and for
 	// ACKS_NONE.
@@ -546,7 +557,7 @@ type ProduceResult struct {
 	Duplicate bool `protobuf:"varint,6,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	// The durability of the batch when the answer was sent.
 	Durability *Durability `protobuf:"bytes,7,opt,name=durability,proto3" json:"durability,omitempty"`
-	// Why the records of this partition were not written. Set only if the request writes to several partitions.
+	// Why the records of this partition were not acknowledged. Set only if another partition has succeeded.
 	Error *Error `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	// With `delay`: a record for which no id was chosen has this text as its id, followed by the record's index in the
 	// batch as a decimal number.
@@ -850,8 +861,8 @@ type ProduceStreamRequest struct {
 	// The write.
 	Produce *ProduceRequest `protobuf:"bytes,2,opt,name=produce,proto3" json:"produce,omitempty"`
 	// The trace span that the write belongs to. A stream needs this field because its headers apply to all
-	// requests; a unary call sends the context in its metadata (`traceparent`, `tracestate`). Absent: the write
-	// is not traced.
+	// requests; a unary call sends the context in its metadata (`traceparent`, `tracestate`). Absent: the
+	// `traceparent` header of the first sampled record in `records` is used.
 	TraceContext *TraceContext `protobuf:"bytes,3,opt,name=trace_context,json=traceContext,proto3" json:"trace_context,omitempty"`
 	// Commits a transaction, as TransactionService.EndTransaction does, but more quickly. Leave `produce`
 	// unset. First check that every write of the transaction has succeeded: a commit does not know about
@@ -1271,7 +1282,7 @@ type isProduceStreamAck_Outcome interface {
 }
 
 type ProduceStreamAck_Response struct {
-	// The records were written. Empty for a commit.
+	// The records were written, except those whose result has an error. Empty for a commit.
 	Response *ProduceResponse `protobuf:"bytes,2,opt,name=response,proto3,oneof"`
 }
 
@@ -1421,7 +1432,7 @@ var File_thalweg_v1_producer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/producer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xef\x04\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\x9a\x05\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x121\n" +
@@ -1438,7 +1449,8 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\btopic_id\x18\v \x01(\fR\atopicId\x12'\n" +
 	"\x05delay\x18\f \x01(\v2\x11.thalweg.v1.DelayR\x05delay\x12,\n" +
 	"\x0fexpected_offset\x18\r \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x19\n" +
-	"\bwrite_id\x18\x0e \x01(\tR\awriteIdB\t\n" +
+	"\bwrite_id\x18\x0e \x01(\tR\awriteId\x12)\n" +
+	"\x11fail_on_any_error\x18\x0f \x01(\bR\x0efailOnAnyErrorB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +

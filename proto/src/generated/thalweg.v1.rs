@@ -1559,8 +1559,8 @@ pub enum ErrorCode {
     PermissionDenied = 60,
     /// The caller's rights have changed, or cannot be checked at the moment. Status UNAVAILABLE. Retry.
     AccessChanged = 61,
-    /// The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER. The write may or may
-    /// not have happened. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
+    /// The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER, or a part of a write has
+    /// failed. Records may be written. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
     WriteInterrupted = 62,
     /// A record of a queue is not locked for the caller: the lock has expired, or the record is settled. Status
     /// FAILED_PRECONDITION.
@@ -2313,6 +2313,11 @@ pub struct ProduceRequest {
     /// bytes that no other write has, such as a UUID, and repeat it in each retry.
     #[prost(string, tag = "14")]
     pub write_id: ::prost::alloc::string::String,
+    /// Fails the request if any of its partitions fails. Set this unless you check the `error` of each result. The records
+    /// of the other partitions stay written: a status then has `thalweg-maybe-written: true`. No effect with ACKS_NONE. The
+    /// broker that you call must have version 0.11 or later; an older one only sets the errors of the results.
+    #[prost(bool, tag = "15")]
+    pub fail_on_any_error: bool,
     /// The records to write.
     #[prost(oneof = "produce_request::Payload", tags = "3, 4")]
     pub payload: ::core::option::Option<produce_request::Payload>,
@@ -2377,7 +2382,7 @@ pub struct ProducerSequence {
 /// The result of a write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
-    /// One entry for each partition with written records. Exactly one if the request names a partition.
+    /// One entry for each partition of the records. Exactly one if the request names a partition.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<ProduceResult>,
     /// The position of each plain record, in the order of the request. Empty for a record_batch and for
@@ -2415,7 +2420,7 @@ pub struct ProduceResult {
     /// The durability of the batch when the answer was sent.
     #[prost(message, optional, tag = "7")]
     pub durability: ::core::option::Option<Durability>,
-    /// Why the records of this partition were not written. Set only if the request writes to several partitions.
+    /// Why the records of this partition were not acknowledged. Set only if another partition has succeeded.
     #[prost(message, optional, tag = "8")]
     pub error: ::core::option::Option<Error>,
     /// With `delay`: a record for which no id was chosen has this text as its id, followed by the record's index in the
@@ -2474,8 +2479,8 @@ pub struct ProduceStreamRequest {
     #[prost(message, optional, tag = "2")]
     pub produce: ::core::option::Option<ProduceRequest>,
     /// The trace span that the write belongs to. A stream needs this field because its headers apply to all
-    /// requests; a unary call sends the context in its metadata (`traceparent`, `tracestate`). Absent: the write
-    /// is not traced.
+    /// requests; a unary call sends the context in its metadata (`traceparent`, `tracestate`). Absent: the
+    /// `traceparent` header of the first sampled record in `records` is used.
     #[prost(message, optional, tag = "3")]
     pub trace_context: ::core::option::Option<TraceContext>,
     /// Commits a transaction, as TransactionService.EndTransaction does, but more quickly. Leave `produce`
@@ -2569,7 +2574,7 @@ pub mod produce_stream_ack {
     /// The result of the request.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Outcome {
-        /// The records were written. Empty for a commit.
+        /// The records were written, except those whose result has an error. Empty for a commit.
         #[prost(message, tag = "2")]
         Response(super::ProduceResponse),
         /// The request failed.
@@ -2739,7 +2744,8 @@ pub mod producer_service_client {
             self
         }
         /// Writes plain records, or one encoded batch, to a topic. Answers when the condition that `acks` names is
-        /// met.
+        /// met. Fails if no partition has acknowledged its records. If only some have, the status is OK unless the request
+        /// sets `fail_on_any_error`.
         /// Errors: NOT_FOUND, INVALID_ARGUMENT, FAILED_PRECONDITION (leader, sequence, epoch), UNAVAILABLE,
         /// DEADLINE_EXCEEDED.
         pub async fn produce(
@@ -2818,7 +2824,8 @@ pub mod producer_service_server {
     #[async_trait]
     pub trait ProducerService: std::marker::Send + std::marker::Sync + 'static {
         /// Writes plain records, or one encoded batch, to a topic. Answers when the condition that `acks` names is
-        /// met.
+        /// met. Fails if no partition has acknowledged its records. If only some have, the status is OK unless the request
+        /// sets `fail_on_any_error`.
         /// Errors: NOT_FOUND, INVALID_ARGUMENT, FAILED_PRECONDITION (leader, sequence, epoch), UNAVAILABLE,
         /// DEADLINE_EXCEEDED.
         async fn produce(
@@ -4759,6 +4766,10 @@ pub struct ListOffsetsResult {
     /// The size of the partition's segment files on its leader, in bytes. Absent: not known.
     #[prost(int64, optional, tag = "8")]
     pub log_bytes: ::core::option::Option<i64>,
+    /// The size of the partition on its leader and in the object store, in bytes. A record that is in both counts once.
+    /// Absent: not known.
+    #[prost(int64, optional, tag = "9")]
+    pub total_bytes: ::core::option::Option<i64>,
 }
 /// One step of a search.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5615,6 +5626,9 @@ pub struct CreateTopicResult {
     /// How many replicas its first partition has, or would have without `validate_only`. 0 with an error.
     #[prost(int32, tag = "5")]
     pub replication_factor: i32,
+    /// As in Topic. Also set with `validate_only`.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Topics to delete.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5827,6 +5841,10 @@ pub struct Topic {
     /// Whether the topic is internal.
     #[prost(bool, tag = "6")]
     pub internal: bool,
+    /// The topic's risks of losing records (see DurabilityRisk) with their remedies, for people to read. Only in
+    /// the responses of AdminService's CreateTopics, CreatePartitions and DescribeTopics.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5955,6 +5973,9 @@ pub struct AlterConfigsResponse {
     /// The version of the metadata that holds the change.
     #[prost(uint64, tag = "2")]
     pub metadata_version: u64,
+    /// As in Topic, after the change. Also set with `validate_only`.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The records to delete.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7988,6 +8009,30 @@ pub struct DescribeClusterResponse {
     /// providers that do not answer, one sentence each. The cluster works anyway.
     #[prost(string, repeated, tag = "14")]
     pub security_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Topics that are less durable than the cluster allows or their settings suggest: at most one entry of each
+    /// kind. The cluster works anyway. Empty for a caller who may not describe the cluster.
+    #[prost(message, repeated, tag = "15")]
+    pub durability_warnings: ::prost::alloc::vec::Vec<DurabilityWarning>,
+}
+/// The topics that have the same risk of losing records. Only internal topics and those that the caller may
+/// describe are counted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DurabilityWarning {
+    /// The risk.
+    #[prost(enumeration = "DurabilityRisk", tag = "1")]
+    pub risk: i32,
+    /// The number of topics.
+    #[prost(uint32, tag = "2")]
+    pub topic_count: u32,
+    /// The first 10 topics, by name.
+    #[prost(string, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One sentence with the number of topics and the risk. It names no topic.
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+    /// A command or a step that helps.
+    #[prost(string, tag = "5")]
+    pub remedy: ::prost::alloc::string::String,
 }
 /// A problem on a broker that stays until it is repaired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8198,7 +8243,7 @@ pub struct BrokerUsage {
     /// Why the broker has not answered. The other fields are then not set.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
-    /// Those of the named topics that have a replica on the broker, ordered by name.
+    /// Those of the named topics that have a replica on the broker or were read through it, ordered by name.
     #[prost(message, repeated, tag = "3")]
     pub topics: ::prost::alloc::vec::Vec<Usage>,
     /// With include_brokers: the sum of all topics that are not internal.
@@ -8230,10 +8275,10 @@ pub struct Usage {
     /// Bytes that producers have written, as stored.
     #[prost(uint64, tag = "6")]
     pub bytes_in: u64,
-    /// Records that consumers have read.
+    /// Records that the broker has sent to its clients, also from the replicas of other brokers.
     #[prost(uint64, tag = "7")]
     pub records_out: u64,
-    /// Bytes that consumers have read.
+    /// The size of these records as sent, in bytes.
     #[prost(uint64, tag = "8")]
     pub bytes_out: u64,
     /// The size of the led partitions in the object store, in bytes. Many records are also on the disks.
@@ -8245,6 +8290,10 @@ pub struct Usage {
     /// With remote.storage.enable: how long the oldest closed segment has waited for its upload, in milliseconds.
     #[prost(uint64, tag = "11")]
     pub upload_lag_ms: u64,
+    /// The size of the led partitions on the disks and in the object store, in bytes. A record that is in both counts
+    /// once. Absent: the broker leads no partition, or is older than 0.11.0.
+    #[prost(uint64, optional, tag = "12")]
+    pub total_bytes: ::core::option::Option<u64>,
 }
 /// The topics whose metadata is requested.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8287,6 +8336,41 @@ pub struct WatchMetadataResponse {
     /// The complete metadata of the requested topics.
     #[prost(message, optional, tag = "1")]
     pub metadata: ::core::option::Option<MetadataResponse>,
+}
+/// Reasons why a topic can lose acknowledged records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DurabilityRisk {
+    /// A risk that this version does not know.
+    Unspecified = 0,
+    /// A partition has one replica, although the cluster has three or more brokers.
+    SingleReplica = 1,
+    /// A partition has fewer replicas than min.insync.replicas. Writes wait only for the replicas that it has.
+    MinInsyncAboveReplicas = 2,
+}
+impl DurabilityRisk {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DURABILITY_RISK_UNSPECIFIED",
+            Self::SingleReplica => "DURABILITY_RISK_SINGLE_REPLICA",
+            Self::MinInsyncAboveReplicas => "DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DURABILITY_RISK_UNSPECIFIED" => Some(Self::Unspecified),
+            "DURABILITY_RISK_SINGLE_REPLICA" => Some(Self::SingleReplica),
+            "DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS" => {
+                Some(Self::MinInsyncAboveReplicas)
+            }
+            _ => None,
+        }
+    }
 }
 /// Kinds of problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -77,18 +77,20 @@ class CreateTopicsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CreateTopicResult, _Mapping]]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
 
 class CreateTopicResult(_message.Message):
-    __slots__ = ("name", "topic", "error", "partition_count", "replication_factor")
+    __slots__ = ("name", "topic", "error", "partition_count", "replication_factor", "warnings")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic: Topic
     error: _common_pb2.Error
     partition_count: int
     replication_factor: int
-    def __init__(self, name: _Optional[str] = ..., topic: _Optional[_Union[Topic, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., topic: _Optional[_Union[Topic, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeleteTopicsRequest(_message.Message):
     __slots__ = ("names", "validate_only", "purge")
@@ -237,7 +239,7 @@ class DescribeTopicResult(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topic: _Optional[_Union[Topic, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class Topic(_message.Message):
-    __slots__ = ("name", "topic_id", "partitions", "replication_factor", "configs", "internal")
+    __slots__ = ("name", "topic_id", "partitions", "replication_factor", "configs", "internal", "warnings")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -251,13 +253,15 @@ class Topic(_message.Message):
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: str
     partitions: _containers.RepeatedCompositeFieldContainer[Partition]
     replication_factor: int
     configs: _containers.ScalarMap[str, str]
     internal: bool
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., internal: bool = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., internal: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Partition(_message.Message):
     __slots__ = ("partition", "leader_id", "leader_epoch", "partition_epoch", "replicas", "isr", "eligible_leader_replicas", "adding_replicas", "removing_replicas")
@@ -351,7 +355,7 @@ class AlterConfigsRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ...) -> None: ...
 
 class AlterConfigsResponse(_message.Message):
-    __slots__ = ("configs", "metadata_version")
+    __slots__ = ("configs", "metadata_version", "warnings")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -361,9 +365,11 @@ class AlterConfigsResponse(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     configs: _containers.ScalarMap[str, str]
     metadata_version: int
-    def __init__(self, configs: _Optional[_Mapping[str, str]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, configs: _Optional[_Mapping[str, str]] = ..., metadata_version: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DeleteRecordsRequest(_message.Message):
     __slots__ = ("partitions", "routing", "force")

@@ -8,6 +8,12 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class DurabilityRisk(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DURABILITY_RISK_UNSPECIFIED: _ClassVar[DurabilityRisk]
+    DURABILITY_RISK_SINGLE_REPLICA: _ClassVar[DurabilityRisk]
+    DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS: _ClassVar[DurabilityRisk]
+
 class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     PROBLEM_KIND_UNSPECIFIED: _ClassVar[ProblemKind]
@@ -20,6 +26,9 @@ class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_KIND_UNKNOWN_OUTCOME: _ClassVar[ProblemKind]
     PROBLEM_KIND_OBJECT_STORE: _ClassVar[ProblemKind]
     PROBLEM_KIND_HELD_RETENTION: _ClassVar[ProblemKind]
+DURABILITY_RISK_UNSPECIFIED: DurabilityRisk
+DURABILITY_RISK_SINGLE_REPLICA: DurabilityRisk
+DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS: DurabilityRisk
 PROBLEM_KIND_UNSPECIFIED: ProblemKind
 PROBLEM_KIND_DAMAGED_DATA: ProblemKind
 PROBLEM_KIND_DATA_SET_ASIDE: ProblemKind
@@ -36,7 +45,7 @@ class DescribeClusterRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
-    __slots__ = ("cluster_id", "brokers", "controllers", "controller_leader_id", "controller_term", "metadata_version", "topic_count", "partition_count", "under_replicated_partitions", "offline_partitions", "coordinators", "groups_wait", "problems", "security_warnings")
+    __slots__ = ("cluster_id", "brokers", "controllers", "controller_leader_id", "controller_term", "metadata_version", "topic_count", "partition_count", "under_replicated_partitions", "offline_partitions", "coordinators", "groups_wait", "problems", "security_warnings", "durability_warnings")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
     CONTROLLERS_FIELD_NUMBER: _ClassVar[int]
@@ -51,6 +60,7 @@ class DescribeClusterResponse(_message.Message):
     GROUPS_WAIT_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     SECURITY_WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_WARNINGS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
     controllers: _containers.RepeatedCompositeFieldContainer[Controller]
@@ -65,7 +75,22 @@ class DescribeClusterResponse(_message.Message):
     groups_wait: GroupsWait
     problems: _containers.RepeatedCompositeFieldContainer[Problem]
     security_warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, cluster_id: _Optional[str] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., controllers: _Optional[_Iterable[_Union[Controller, _Mapping]]] = ..., controller_leader_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., metadata_version: _Optional[int] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., under_replicated_partitions: _Optional[int] = ..., offline_partitions: _Optional[int] = ..., coordinators: _Optional[_Iterable[_Union[Coordinator, _Mapping]]] = ..., groups_wait: _Optional[_Union[GroupsWait, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., security_warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    durability_warnings: _containers.RepeatedCompositeFieldContainer[DurabilityWarning]
+    def __init__(self, cluster_id: _Optional[str] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., controllers: _Optional[_Iterable[_Union[Controller, _Mapping]]] = ..., controller_leader_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., metadata_version: _Optional[int] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., under_replicated_partitions: _Optional[int] = ..., offline_partitions: _Optional[int] = ..., coordinators: _Optional[_Iterable[_Union[Coordinator, _Mapping]]] = ..., groups_wait: _Optional[_Union[GroupsWait, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., security_warnings: _Optional[_Iterable[str]] = ..., durability_warnings: _Optional[_Iterable[_Union[DurabilityWarning, _Mapping]]] = ...) -> None: ...
+
+class DurabilityWarning(_message.Message):
+    __slots__ = ("risk", "topic_count", "topics", "message", "remedy")
+    RISK_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_COUNT_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    risk: DurabilityRisk
+    topic_count: int
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    message: str
+    remedy: str
+    def __init__(self, risk: _Optional[_Union[DurabilityRisk, str]] = ..., topic_count: _Optional[int] = ..., topics: _Optional[_Iterable[str]] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class Problem(_message.Message):
     __slots__ = ("kind", "broker_id", "subject", "message", "remedy")
@@ -224,7 +249,7 @@ class BrokerUsage(_message.Message):
     def __init__(self, broker_id: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[Usage, _Mapping]]] = ..., total: _Optional[_Union[Usage, _Mapping]] = ..., broker: _Optional[_Union[DescribeBrokerResponse, _Mapping]] = ...) -> None: ...
 
 class Usage(_message.Message):
-    __slots__ = ("topic", "led_partitions", "log_bytes", "offsets", "records_in", "bytes_in", "records_out", "bytes_out", "remote_bytes", "upload_lag_bytes", "upload_lag_ms")
+    __slots__ = ("topic", "led_partitions", "log_bytes", "offsets", "records_in", "bytes_in", "records_out", "bytes_out", "remote_bytes", "upload_lag_bytes", "upload_lag_ms", "total_bytes")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     LED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -236,6 +261,7 @@ class Usage(_message.Message):
     REMOTE_BYTES_FIELD_NUMBER: _ClassVar[int]
     UPLOAD_LAG_BYTES_FIELD_NUMBER: _ClassVar[int]
     UPLOAD_LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     led_partitions: int
     log_bytes: int
@@ -247,7 +273,8 @@ class Usage(_message.Message):
     remote_bytes: int
     upload_lag_bytes: int
     upload_lag_ms: int
-    def __init__(self, topic: _Optional[str] = ..., led_partitions: _Optional[int] = ..., log_bytes: _Optional[int] = ..., offsets: _Optional[int] = ..., records_in: _Optional[int] = ..., bytes_in: _Optional[int] = ..., records_out: _Optional[int] = ..., bytes_out: _Optional[int] = ..., remote_bytes: _Optional[int] = ..., upload_lag_bytes: _Optional[int] = ..., upload_lag_ms: _Optional[int] = ...) -> None: ...
+    total_bytes: int
+    def __init__(self, topic: _Optional[str] = ..., led_partitions: _Optional[int] = ..., log_bytes: _Optional[int] = ..., offsets: _Optional[int] = ..., records_in: _Optional[int] = ..., bytes_in: _Optional[int] = ..., records_out: _Optional[int] = ..., bytes_out: _Optional[int] = ..., remote_bytes: _Optional[int] = ..., upload_lag_bytes: _Optional[int] = ..., upload_lag_ms: _Optional[int] = ..., total_bytes: _Optional[int] = ...) -> None: ...
 
 class MetadataRequest(_message.Message):
     __slots__ = ("topics",)

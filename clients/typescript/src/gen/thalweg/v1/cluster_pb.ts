@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/cluster.proto.
  */
 export const file_thalweg_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("Chh0aGFsd2VnL3YxL2NsdXN0ZXIucHJvdG8SCnRoYWx3ZWcudjEiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCLdAwoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIjCgdicm9rZXJzGAIgAygLMhIudGhhbHdlZy52MS5Ccm9rZXISKwoLY29udHJvbGxlcnMYAyADKAsyFi50aGFsd2VnLnYxLkNvbnRyb2xsZXISHAoUY29udHJvbGxlcl9sZWFkZXJfaWQYBCABKAQSFwoPY29udHJvbGxlcl90ZXJtGAUgASgEEhgKEG1ldGFkYXRhX3ZlcnNpb24YBiABKAQSEwoLdG9waWNfY291bnQYByABKA0SFwoPcGFydGl0aW9uX2NvdW50GAggASgNEiMKG3VuZGVyX3JlcGxpY2F0ZWRfcGFydGl0aW9ucxgJIAEoDRIaChJvZmZsaW5lX3BhcnRpdGlvbnMYCiABKA0SLQoMY29vcmRpbmF0b3JzGAsgAygLMhcudGhhbHdlZy52MS5Db29yZGluYXRvchIrCgtncm91cHNfd2FpdBgMIAEoCzIWLnRoYWx3ZWcudjEuR3JvdXBzV2FpdBIlCghwcm9ibGVtcxgNIAMoCzITLnRoYWx3ZWcudjEuUHJvYmxlbRIZChFzZWN1cml0eV93YXJuaW5ncxgOIAMoCSJ1CgdQcm9ibGVtEiUKBGtpbmQYASABKA4yFy50aGFsd2VnLnYxLlByb2JsZW1LaW5kEhEKCWJyb2tlcl9pZBgCIAEoBRIPCgdzdWJqZWN0GAMgASgJEg8KB21lc3NhZ2UYBCABKAkSDgoGcmVtZWR5GAUgASgJIjUKCkdyb3Vwc1dhaXQSDwoHYnJva2VycxgBIAEoDRIWCg5uZWVkZWRfYnJva2VycxgCIAEoDSKIAgoGQnJva2VyEgoKAmlkGAEgASgFEhAKCGVuZHBvaW50GAIgASgJEgwKBHJhY2sYAyABKAkSDgoGZmVuY2VkGAQgASgIEg0KBWVwb2NoGAUgASgDEhAKCHN0b3BwaW5nGAYgASgIEhAKCGRyYWluaW5nGAcgASgIEhUKDXJlcGxpY2FfY291bnQYCCABKA0SFAoMbGVhZGVyX2NvdW50GAkgASgNEhsKE2RyYWluX25vd2hlcmVfdG9fZ28YCiABKA0SFQoNZHJhaW5fb2ZmbGluZRgLIAEoDRIVCg1kcmFpbl93YWl0aW5nGAwgASgNEhcKD2thZmthX2VuZHBvaW50cxgNIAMoCSJ/CgtDb29yZGluYXRvchIKCgJpZBgBIAEoBRIQCghlbmRwb2ludBgCIAEoCRIMCgRyYWNrGAMgASgJEg4KBmZlbmNlZBgEIAEoCBIQCghzdG9wcGluZxgFIAEoCBINCgVlcG9jaBgGIAEoAxITCgtzaGFyZF9jb3VudBgHIAEoDSJJCgpDb250cm9sbGVyEgoKAmlkGAEgASgEEg0KBXZvdGVyGAIgASgIEhAKCGVuZHBvaW50GAMgASgJEg4KBnNpbGVudBgEIAEoCCIXChVEZXNjcmliZUJyb2tlclJlcXVlc3QilQIKFkRlc2NyaWJlQnJva2VyUmVzcG9uc2USCgoCaWQYASABKAUSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSEwoLY3B1X3NlY29uZHMYBCABKAESFgoOcmVzaWRlbnRfYnl0ZXMYBSABKAQSFwoPaW5fZmxpZ2h0X2J5dGVzGAYgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgHIAEoDRIxCg9sb2dfZGlyZWN0b3JpZXMYCCADKAsyGC50aGFsd2VnLnYxLkxvZ0RpcmVjdG9yeRISCgpwcm9jZXNzX2lkGAkgASgJEiUKCHByb2JsZW1zGAogAygLMhMudGhhbHdlZy52MS5Qcm9ibGVtIpYBCgxMb2dEaXJlY3RvcnkSDAoEcGF0aBgBIAEoCRIKCgJpZBgCIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0SEQoJbG9nX2J5dGVzGAQgASgEEhcKD2F2YWlsYWJsZV9ieXRlcxgFIAEoBBIPCgdmYWlsdXJlGAYgASgJEhYKDmNhcGFjaXR5X2J5dGVzGAcgASgEIj8KFERlc2NyaWJlVXNhZ2VSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIXCg9pbmNsdWRlX2Jyb2tlcnMYAiABKAgiQQoVRGVzY3JpYmVVc2FnZVJlc3BvbnNlEigKB2Jyb2tlcnMYASADKAsyFy50aGFsd2VnLnYxLkJyb2tlclVzYWdlIrsBCgtCcm9rZXJVc2FnZRIRCglicm9rZXJfaWQYASABKAUSIAoFZXJyb3IYAiABKAsyES50aGFsd2VnLnYxLkVycm9yEiEKBnRvcGljcxgDIAMoCzIRLnRoYWx3ZWcudjEuVXNhZ2USIAoFdG90YWwYBCABKAsyES50aGFsd2VnLnYxLlVzYWdlEjIKBmJyb2tlchgFIAEoCzIiLnRoYWx3ZWcudjEuRGVzY3JpYmVCcm9rZXJSZXNwb25zZSLnAQoFVXNhZ2USDQoFdG9waWMYASABKAkSFgoObGVkX3BhcnRpdGlvbnMYAiABKA0SEQoJbG9nX2J5dGVzGAMgASgEEg8KB29mZnNldHMYBCABKAQSEgoKcmVjb3Jkc19pbhgFIAEoBBIQCghieXRlc19pbhgGIAEoBBITCgtyZWNvcmRzX291dBgHIAEoBBIRCglieXRlc19vdXQYCCABKAQSFAoMcmVtb3RlX2J5dGVzGAkgASgEEhgKEHVwbG9hZF9sYWdfYnl0ZXMYCiABKAQSFQoNdXBsb2FkX2xhZ19tcxgLIAEoBCIhCg9NZXRhZGF0YVJlcXVlc3QSDgoGdG9waWNzGAEgAygJIqUBChBNZXRhZGF0YVJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIjCgdicm9rZXJzGAMgAygLMhIudGhhbHdlZy52MS5Ccm9rZXISLwoGdG9waWNzGAQgAygLMh8udGhhbHdlZy52MS5EZXNjcmliZVRvcGljUmVzdWx0EhYKDm1heWJlX291dGRhdGVkGAUgASgIIiYKFFdhdGNoTWV0YWRhdGFSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCSJHChVXYXRjaE1ldGFkYXRhUmVzcG9uc2USLgoIbWV0YWRhdGEYASABKAsyHC50aGFsd2VnLnYxLk1ldGFkYXRhUmVzcG9uc2UqyQIKC1Byb2JsZW1LaW5kEhwKGFBST0JMRU1fS0lORF9VTlNQRUNJRklFRBAAEh0KGVBST0JMRU1fS0lORF9EQU1BR0VEX0RBVEEQARIfChtQUk9CTEVNX0tJTkRfREFUQV9TRVRfQVNJREUQAhIaChZQUk9CTEVNX0tJTkRfRlVMTF9ESVNLEAMSHAoYUFJPQkxFTV9LSU5EX1dST05HX0NMT0NLEAQSHAoYUFJPQkxFTV9LSU5EX1VOUkVBQ0hBQkxFEAUSIgoeUFJPQkxFTV9LSU5EX1dBSVRJTkdfUEFSVElUSU9OEAYSIAocUFJPQkxFTV9LSU5EX1VOS05PV05fT1VUQ09NRRAHEh0KGVBST0JMRU1fS0lORF9PQkpFQ1RfU1RPUkUQCBIfChtQUk9CTEVNX0tJTkRfSEVMRF9SRVRFTlRJT04QCTK6AwoOQ2x1c3RlclNlcnZpY2USWgoPRGVzY3JpYmVDbHVzdGVyEiIudGhhbHdlZy52MS5EZXNjcmliZUNsdXN0ZXJSZXF1ZXN0GiMudGhhbHdlZy52MS5EZXNjcmliZUNsdXN0ZXJSZXNwb25zZRJXCg5EZXNjcmliZUJyb2tlchIhLnRoYWx3ZWcudjEuRGVzY3JpYmVCcm9rZXJSZXF1ZXN0GiIudGhhbHdlZy52MS5EZXNjcmliZUJyb2tlclJlc3BvbnNlElQKDURlc2NyaWJlVXNhZ2USIC50aGFsd2VnLnYxLkRlc2NyaWJlVXNhZ2VSZXF1ZXN0GiEudGhhbHdlZy52MS5EZXNjcmliZVVzYWdlUmVzcG9uc2USRQoITWV0YWRhdGESGy50aGFsd2VnLnYxLk1ldGFkYXRhUmVxdWVzdBocLnRoYWx3ZWcudjEuTWV0YWRhdGFSZXNwb25zZRJWCg1XYXRjaE1ldGFkYXRhEiAudGhhbHdlZy52MS5XYXRjaE1ldGFkYXRhUmVxdWVzdBohLnRoYWx3ZWcudjEuV2F0Y2hNZXRhZGF0YVJlc3BvbnNlMAFCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_admin, file_thalweg_v1_common]);
+  fileDesc("Chh0aGFsd2VnL3YxL2NsdXN0ZXIucHJvdG8SCnRoYWx3ZWcudjEiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCKZBAoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIjCgdicm9rZXJzGAIgAygLMhIudGhhbHdlZy52MS5Ccm9rZXISKwoLY29udHJvbGxlcnMYAyADKAsyFi50aGFsd2VnLnYxLkNvbnRyb2xsZXISHAoUY29udHJvbGxlcl9sZWFkZXJfaWQYBCABKAQSFwoPY29udHJvbGxlcl90ZXJtGAUgASgEEhgKEG1ldGFkYXRhX3ZlcnNpb24YBiABKAQSEwoLdG9waWNfY291bnQYByABKA0SFwoPcGFydGl0aW9uX2NvdW50GAggASgNEiMKG3VuZGVyX3JlcGxpY2F0ZWRfcGFydGl0aW9ucxgJIAEoDRIaChJvZmZsaW5lX3BhcnRpdGlvbnMYCiABKA0SLQoMY29vcmRpbmF0b3JzGAsgAygLMhcudGhhbHdlZy52MS5Db29yZGluYXRvchIrCgtncm91cHNfd2FpdBgMIAEoCzIWLnRoYWx3ZWcudjEuR3JvdXBzV2FpdBIlCghwcm9ibGVtcxgNIAMoCzITLnRoYWx3ZWcudjEuUHJvYmxlbRIZChFzZWN1cml0eV93YXJuaW5ncxgOIAMoCRI6ChNkdXJhYmlsaXR5X3dhcm5pbmdzGA8gAygLMh0udGhhbHdlZy52MS5EdXJhYmlsaXR5V2FybmluZyKDAQoRRHVyYWJpbGl0eVdhcm5pbmcSKAoEcmlzaxgBIAEoDjIaLnRoYWx3ZWcudjEuRHVyYWJpbGl0eVJpc2sSEwoLdG9waWNfY291bnQYAiABKA0SDgoGdG9waWNzGAMgAygJEg8KB21lc3NhZ2UYBCABKAkSDgoGcmVtZWR5GAUgASgJInUKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnRoYWx3ZWcudjEuUHJvYmxlbUtpbmQSEQoJYnJva2VyX2lkGAIgASgFEg8KB3N1YmplY3QYAyABKAkSDwoHbWVzc2FnZRgEIAEoCRIOCgZyZW1lZHkYBSABKAkiNQoKR3JvdXBzV2FpdBIPCgdicm9rZXJzGAEgASgNEhYKDm5lZWRlZF9icm9rZXJzGAIgASgNIogCCgZCcm9rZXISCgoCaWQYASABKAUSEAoIZW5kcG9pbnQYAiABKAkSDAoEcmFjaxgDIAEoCRIOCgZmZW5jZWQYBCABKAgSDQoFZXBvY2gYBSABKAMSEAoIc3RvcHBpbmcYBiABKAgSEAoIZHJhaW5pbmcYByABKAgSFQoNcmVwbGljYV9jb3VudBgIIAEoDRIUCgxsZWFkZXJfY291bnQYCSABKA0SGwoTZHJhaW5fbm93aGVyZV90b19nbxgKIAEoDRIVCg1kcmFpbl9vZmZsaW5lGAsgASgNEhUKDWRyYWluX3dhaXRpbmcYDCABKA0SFwoPa2Fma2FfZW5kcG9pbnRzGA0gAygJIn8KC0Nvb3JkaW5hdG9yEgoKAmlkGAEgASgFEhAKCGVuZHBvaW50GAIgASgJEgwKBHJhY2sYAyABKAkSDgoGZmVuY2VkGAQgASgIEhAKCHN0b3BwaW5nGAUgASgIEg0KBWVwb2NoGAYgASgDEhMKC3NoYXJkX2NvdW50GAcgASgNIkkKCkNvbnRyb2xsZXISCgoCaWQYASABKAQSDQoFdm90ZXIYAiABKAgSEAoIZW5kcG9pbnQYAyABKAkSDgoGc2lsZW50GAQgASgIIhcKFURlc2NyaWJlQnJva2VyUmVxdWVzdCKVAgoWRGVzY3JpYmVCcm9rZXJSZXNwb25zZRIKCgJpZBgBIAEoBRIPCgd2ZXJzaW9uGAIgASgJEhEKCXVwdGltZV9tcxgDIAEoBBITCgtjcHVfc2Vjb25kcxgEIAEoARIWCg5yZXNpZGVudF9ieXRlcxgFIAEoBBIXCg9pbl9mbGlnaHRfYnl0ZXMYBiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAcgASgNEjEKD2xvZ19kaXJlY3RvcmllcxgIIAMoCzIYLnRoYWx3ZWcudjEuTG9nRGlyZWN0b3J5EhIKCnByb2Nlc3NfaWQYCSABKAkSJQoIcHJvYmxlbXMYCiADKAsyEy50aGFsd2VnLnYxLlByb2JsZW0ilgEKDExvZ0RpcmVjdG9yeRIMCgRwYXRoGAEgASgJEgoKAmlkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoDRIRCglsb2dfYnl0ZXMYBCABKAQSFwoPYXZhaWxhYmxlX2J5dGVzGAUgASgEEg8KB2ZhaWx1cmUYBiABKAkSFgoOY2FwYWNpdHlfYnl0ZXMYByABKAQiPwoURGVzY3JpYmVVc2FnZVJlcXVlc3QSDgoGdG9waWNzGAEgAygJEhcKD2luY2x1ZGVfYnJva2VycxgCIAEoCCJBChVEZXNjcmliZVVzYWdlUmVzcG9uc2USKAoHYnJva2VycxgBIAMoCzIXLnRoYWx3ZWcudjEuQnJva2VyVXNhZ2UiuwEKC0Jyb2tlclVzYWdlEhEKCWJyb2tlcl9pZBgBIAEoBRIgCgVlcnJvchgCIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISIQoGdG9waWNzGAMgAygLMhEudGhhbHdlZy52MS5Vc2FnZRIgCgV0b3RhbBgEIAEoCzIRLnRoYWx3ZWcudjEuVXNhZ2USMgoGYnJva2VyGAUgASgLMiIudGhhbHdlZy52MS5EZXNjcmliZUJyb2tlclJlc3BvbnNlIpECCgVVc2FnZRINCgV0b3BpYxgBIAEoCRIWCg5sZWRfcGFydGl0aW9ucxgCIAEoDRIRCglsb2dfYnl0ZXMYAyABKAQSDwoHb2Zmc2V0cxgEIAEoBBISCgpyZWNvcmRzX2luGAUgASgEEhAKCGJ5dGVzX2luGAYgASgEEhMKC3JlY29yZHNfb3V0GAcgASgEEhEKCWJ5dGVzX291dBgIIAEoBBIUCgxyZW1vdGVfYnl0ZXMYCSABKAQSGAoQdXBsb2FkX2xhZ19ieXRlcxgKIAEoBBIVCg11cGxvYWRfbGFnX21zGAsgASgEEhgKC3RvdGFsX2J5dGVzGAwgASgESACIAQFCDgoMX3RvdGFsX2J5dGVzIiEKD01ldGFkYXRhUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkipQEKEE1ldGFkYXRhUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEiMKB2Jyb2tlcnMYAyADKAsyEi50aGFsd2VnLnYxLkJyb2tlchIvCgZ0b3BpY3MYBCADKAsyHy50aGFsd2VnLnYxLkRlc2NyaWJlVG9waWNSZXN1bHQSFgoObWF5YmVfb3V0ZGF0ZWQYBSABKAgiJgoUV2F0Y2hNZXRhZGF0YVJlcXVlc3QSDgoGdG9waWNzGAEgAygJIkcKFVdhdGNoTWV0YWRhdGFSZXNwb25zZRIuCghtZXRhZGF0YRgBIAEoCzIcLnRoYWx3ZWcudjEuTWV0YWRhdGFSZXNwb25zZSqEAQoORHVyYWJpbGl0eVJpc2sSHwobRFVSQUJJTElUWV9SSVNLX1VOU1BFQ0lGSUVEEAASIgoeRFVSQUJJTElUWV9SSVNLX1NJTkdMRV9SRVBMSUNBEAESLQopRFVSQUJJTElUWV9SSVNLX01JTl9JTlNZTkNfQUJPVkVfUkVQTElDQVMQAirJAgoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHQoZUFJPQkxFTV9LSU5EX0RBTUFHRURfREFUQRABEh8KG1BST0JMRU1fS0lORF9EQVRBX1NFVF9BU0lERRACEhoKFlBST0JMRU1fS0lORF9GVUxMX0RJU0sQAxIcChhQUk9CTEVNX0tJTkRfV1JPTkdfQ0xPQ0sQBBIcChhQUk9CTEVNX0tJTkRfVU5SRUFDSEFCTEUQBRIiCh5QUk9CTEVNX0tJTkRfV0FJVElOR19QQVJUSVRJT04QBhIgChxQUk9CTEVNX0tJTkRfVU5LTk9XTl9PVVRDT01FEAcSHQoZUFJPQkxFTV9LSU5EX09CSkVDVF9TVE9SRRAIEh8KG1BST0JMRU1fS0lORF9IRUxEX1JFVEVOVElPThAJMroDCg5DbHVzdGVyU2VydmljZRJaCg9EZXNjcmliZUNsdXN0ZXISIi50aGFsd2VnLnYxLkRlc2NyaWJlQ2x1c3RlclJlcXVlc3QaIy50aGFsd2VnLnYxLkRlc2NyaWJlQ2x1c3RlclJlc3BvbnNlElcKDkRlc2NyaWJlQnJva2VyEiEudGhhbHdlZy52MS5EZXNjcmliZUJyb2tlclJlcXVlc3QaIi50aGFsd2VnLnYxLkRlc2NyaWJlQnJva2VyUmVzcG9uc2USVAoNRGVzY3JpYmVVc2FnZRIgLnRoYWx3ZWcudjEuRGVzY3JpYmVVc2FnZVJlcXVlc3QaIS50aGFsd2VnLnYxLkRlc2NyaWJlVXNhZ2VSZXNwb25zZRJFCghNZXRhZGF0YRIbLnRoYWx3ZWcudjEuTWV0YWRhdGFSZXF1ZXN0GhwudGhhbHdlZy52MS5NZXRhZGF0YVJlc3BvbnNlElYKDVdhdGNoTWV0YWRhdGESIC50aGFsd2VnLnYxLldhdGNoTWV0YWRhdGFSZXF1ZXN0GiEudGhhbHdlZy52MS5XYXRjaE1ldGFkYXRhUmVzcG9uc2UwAUJOCg5kZXYudGhhbHdlZy52MVABWjpnaXRodWIuY29tL3RoYWx3ZWctZGV2L3RoYWx3ZWcvZ2VuL2dvL3RoYWx3ZWcvdjE7dGhhbHdlZ3YxYgZwcm90bzM", [file_thalweg_v1_admin, file_thalweg_v1_common]);
 
 /**
  * Has no options.
@@ -136,6 +136,14 @@ export type DescribeClusterResponse = Message<"thalweg.v1.DescribeClusterRespons
    * @generated from field: repeated string security_warnings = 14;
    */
   securityWarnings: string[];
+
+  /**
+   * Topics that are less durable than the cluster allows or their settings suggest: at most one entry of each
+   * kind. The cluster works anyway. Empty for a caller who may not describe the cluster.
+   *
+   * @generated from field: repeated thalweg.v1.DurabilityWarning durability_warnings = 15;
+   */
+  durabilityWarnings: DurabilityWarning[];
 };
 
 /**
@@ -144,6 +152,56 @@ export type DescribeClusterResponse = Message<"thalweg.v1.DescribeClusterRespons
  */
 export const DescribeClusterResponseSchema: GenMessage<DescribeClusterResponse> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_cluster, 1);
+
+/**
+ * The topics that have the same risk of losing records. Only internal topics and those that the caller may
+ * describe are counted.
+ *
+ * @generated from message thalweg.v1.DurabilityWarning
+ */
+export type DurabilityWarning = Message<"thalweg.v1.DurabilityWarning"> & {
+  /**
+   * The risk.
+   *
+   * @generated from field: thalweg.v1.DurabilityRisk risk = 1;
+   */
+  risk: DurabilityRisk;
+
+  /**
+   * The number of topics.
+   *
+   * @generated from field: uint32 topic_count = 2;
+   */
+  topicCount: number;
+
+  /**
+   * The first 10 topics, by name.
+   *
+   * @generated from field: repeated string topics = 3;
+   */
+  topics: string[];
+
+  /**
+   * One sentence with the number of topics and the risk. It names no topic.
+   *
+   * @generated from field: string message = 4;
+   */
+  message: string;
+
+  /**
+   * A command or a step that helps.
+   *
+   * @generated from field: string remedy = 5;
+   */
+  remedy: string;
+};
+
+/**
+ * Describes the message thalweg.v1.DurabilityWarning.
+ * Use `create(DurabilityWarningSchema)` to create a new message.
+ */
+export const DurabilityWarningSchema: GenMessage<DurabilityWarning> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_cluster, 2);
 
 /**
  * A problem on a broker that stays until it is repaired.
@@ -192,7 +250,7 @@ export type Problem = Message<"thalweg.v1.Problem"> & {
  * Use `create(ProblemSchema)` to create a new message.
  */
 export const ProblemSchema: GenMessage<Problem> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 2);
+  messageDesc(file_thalweg_v1_cluster, 3);
 
 /**
  * The internal topic for consumer groups and their offsets cannot be created yet, because there are fewer
@@ -221,7 +279,7 @@ export type GroupsWait = Message<"thalweg.v1.GroupsWait"> & {
  * Use `create(GroupsWaitSchema)` to create a new message.
  */
 export const GroupsWaitSchema: GenMessage<GroupsWait> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 3);
+  messageDesc(file_thalweg_v1_cluster, 4);
 
 /**
  * A broker as described in the metadata.
@@ -330,7 +388,7 @@ export type Broker = Message<"thalweg.v1.Broker"> & {
  * Use `create(BrokerSchema)` to create a new message.
  */
 export const BrokerSchema: GenMessage<Broker> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 4);
+  messageDesc(file_thalweg_v1_cluster, 5);
 
 /**
  * A coordinator. Coordinators serve consumer groups.
@@ -393,7 +451,7 @@ export type Coordinator = Message<"thalweg.v1.Coordinator"> & {
  * Use `create(CoordinatorSchema)` to create a new message.
  */
 export const CoordinatorSchema: GenMessage<Coordinator> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 5);
+  messageDesc(file_thalweg_v1_cluster, 6);
 
 /**
  * A controller.
@@ -436,7 +494,7 @@ export type Controller = Message<"thalweg.v1.Controller"> & {
  * Use `create(ControllerSchema)` to create a new message.
  */
 export const ControllerSchema: GenMessage<Controller> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 6);
+  messageDesc(file_thalweg_v1_cluster, 7);
 
 /**
  * Has no options.
@@ -451,7 +509,7 @@ export type DescribeBrokerRequest = Message<"thalweg.v1.DescribeBrokerRequest"> 
  * Use `create(DescribeBrokerRequestSchema)` to create a new message.
  */
 export const DescribeBrokerRequestSchema: GenMessage<DescribeBrokerRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 7);
+  messageDesc(file_thalweg_v1_cluster, 8);
 
 /**
  * Describes the broker that answers.
@@ -536,7 +594,7 @@ export type DescribeBrokerResponse = Message<"thalweg.v1.DescribeBrokerResponse"
  * Use `create(DescribeBrokerResponseSchema)` to create a new message.
  */
 export const DescribeBrokerResponseSchema: GenMessage<DescribeBrokerResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 8);
+  messageDesc(file_thalweg_v1_cluster, 9);
 
 /**
  * A directory that holds partitions.
@@ -599,7 +657,7 @@ export type LogDirectory = Message<"thalweg.v1.LogDirectory"> & {
  * Use `create(LogDirectorySchema)` to create a new message.
  */
 export const LogDirectorySchema: GenMessage<LogDirectory> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 9);
+  messageDesc(file_thalweg_v1_cluster, 10);
 
 /**
  * What to measure.
@@ -628,7 +686,7 @@ export type DescribeUsageRequest = Message<"thalweg.v1.DescribeUsageRequest"> & 
  * Use `create(DescribeUsageRequestSchema)` to create a new message.
  */
 export const DescribeUsageRequestSchema: GenMessage<DescribeUsageRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 10);
+  messageDesc(file_thalweg_v1_cluster, 11);
 
 /**
  * The usage on each broker.
@@ -649,7 +707,7 @@ export type DescribeUsageResponse = Message<"thalweg.v1.DescribeUsageResponse"> 
  * Use `create(DescribeUsageResponseSchema)` to create a new message.
  */
 export const DescribeUsageResponseSchema: GenMessage<DescribeUsageResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 11);
+  messageDesc(file_thalweg_v1_cluster, 12);
 
 /**
  * The usage on one broker.
@@ -672,7 +730,7 @@ export type BrokerUsage = Message<"thalweg.v1.BrokerUsage"> & {
   error?: Error | undefined;
 
   /**
-   * Those of the named topics that have a replica on the broker, ordered by name.
+   * Those of the named topics that have a replica on the broker or were read through it, ordered by name.
    *
    * @generated from field: repeated thalweg.v1.Usage topics = 3;
    */
@@ -698,7 +756,7 @@ export type BrokerUsage = Message<"thalweg.v1.BrokerUsage"> & {
  * Use `create(BrokerUsageSchema)` to create a new message.
  */
 export const BrokerUsageSchema: GenMessage<BrokerUsage> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 12);
+  messageDesc(file_thalweg_v1_cluster, 13);
 
 /**
  * The partitions of a topic on one broker. The counters of traffic begin at 0 when the broker opens a replica, so
@@ -750,14 +808,14 @@ export type Usage = Message<"thalweg.v1.Usage"> & {
   bytesIn: bigint;
 
   /**
-   * Records that consumers have read.
+   * Records that the broker has sent to its clients, also from the replicas of other brokers.
    *
    * @generated from field: uint64 records_out = 7;
    */
   recordsOut: bigint;
 
   /**
-   * Bytes that consumers have read.
+   * The size of these records as sent, in bytes.
    *
    * @generated from field: uint64 bytes_out = 8;
    */
@@ -783,6 +841,14 @@ export type Usage = Message<"thalweg.v1.Usage"> & {
    * @generated from field: uint64 upload_lag_ms = 11;
    */
   uploadLagMs: bigint;
+
+  /**
+   * The size of the led partitions on the disks and in the object store, in bytes. A record that is in both counts
+   * once. Absent: the broker leads no partition, or is older than 0.11.0.
+   *
+   * @generated from field: optional uint64 total_bytes = 12;
+   */
+  totalBytes?: bigint | undefined;
 };
 
 /**
@@ -790,7 +856,7 @@ export type Usage = Message<"thalweg.v1.Usage"> & {
  * Use `create(UsageSchema)` to create a new message.
  */
 export const UsageSchema: GenMessage<Usage> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 13);
+  messageDesc(file_thalweg_v1_cluster, 14);
 
 /**
  * The topics whose metadata is requested.
@@ -812,7 +878,7 @@ export type MetadataRequest = Message<"thalweg.v1.MetadataRequest"> & {
  * Use `create(MetadataRequestSchema)` to create a new message.
  */
 export const MetadataRequestSchema: GenMessage<MetadataRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 14);
+  messageDesc(file_thalweg_v1_cluster, 15);
 
 /**
  * The metadata that a client needs to send requests directly to leaders.
@@ -861,7 +927,7 @@ export type MetadataResponse = Message<"thalweg.v1.MetadataResponse"> & {
  * Use `create(MetadataResponseSchema)` to create a new message.
  */
 export const MetadataResponseSchema: GenMessage<MetadataResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 15);
+  messageDesc(file_thalweg_v1_cluster, 16);
 
 /**
  * The topics whose metadata is watched.
@@ -883,7 +949,7 @@ export type WatchMetadataRequest = Message<"thalweg.v1.WatchMetadataRequest"> & 
  * Use `create(WatchMetadataRequestSchema)` to create a new message.
  */
 export const WatchMetadataRequestSchema: GenMessage<WatchMetadataRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 16);
+  messageDesc(file_thalweg_v1_cluster, 17);
 
 /**
  * The metadata after a change.
@@ -904,7 +970,41 @@ export type WatchMetadataResponse = Message<"thalweg.v1.WatchMetadataResponse"> 
  * Use `create(WatchMetadataResponseSchema)` to create a new message.
  */
 export const WatchMetadataResponseSchema: GenMessage<WatchMetadataResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 17);
+  messageDesc(file_thalweg_v1_cluster, 18);
+
+/**
+ * Reasons why a topic can lose acknowledged records.
+ *
+ * @generated from enum thalweg.v1.DurabilityRisk
+ */
+export enum DurabilityRisk {
+  /**
+   * A risk that this version does not know.
+   *
+   * @generated from enum value: DURABILITY_RISK_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * A partition has one replica, although the cluster has three or more brokers.
+   *
+   * @generated from enum value: DURABILITY_RISK_SINGLE_REPLICA = 1;
+   */
+  SINGLE_REPLICA = 1,
+
+  /**
+   * A partition has fewer replicas than min.insync.replicas. Writes wait only for the replicas that it has.
+   *
+   * @generated from enum value: DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS = 2;
+   */
+  MIN_INSYNC_ABOVE_REPLICAS = 2,
+}
+
+/**
+ * Describes the enum thalweg.v1.DurabilityRisk.
+ */
+export const DurabilityRiskSchema: GenEnum<DurabilityRisk> = /*@__PURE__*/
+  enumDesc(file_thalweg_v1_cluster, 0);
 
 /**
  * Kinds of problems.
@@ -987,7 +1087,7 @@ export enum ProblemKind {
  * Describes the enum thalweg.v1.ProblemKind.
  */
 export const ProblemKindSchema: GenEnum<ProblemKind> = /*@__PURE__*/
-  enumDesc(file_thalweg_v1_cluster, 0);
+  enumDesc(file_thalweg_v1_cluster, 1);
 
 /**
  * Describes the cluster. Any broker serves these calls.

@@ -6,13 +6,18 @@
 //
 // Errors: a call that fails as a whole ends with a gRPC status. The status details hold a
 // google.rpc.ErrorInfo (domain "thalweg", reason = the name of an ErrorCode without its prefix) and, where
-// they apply, google.rpc.RetryInfo, google.rpc.BadRequest and thalweg.v1.NotLeader. A call that names several
-// topics or partitions returns an Error for each one that failed. A call that names exactly one fails with
-// the status itself.
+// they apply, google.rpc.RetryInfo, google.rpc.BadRequest and thalweg.v1.NotLeader.
 //
 // A status also has plain trailers: `thalweg-error-code` (the reason), `thalweg-retriable` (true or false)
-// and, if that is true, `thalweg-maybe-written` (whether a write may have happened). An answer has a header
+// and `thalweg-maybe-written` (whether a write may have happened; absent means false). A response has a header
 // `thalweg-warning` for each field of the request that had no effect.
+//
+// A call for a list of items, such as topics or partitions, returns an Error for each item that failed, and a
+// `thalweg-warning`. With the request header `thalweg-fail-on-any-error: true`, a unary call fails with a status
+// instead. Most calls also do so if their only item fails, and Produce if all its partitions fail.
+//
+// A topic's id is 16 bytes in some messages, and 32 hexadecimal digits in others. Requests accept both forms: the digits
+// in a bytes field, and the base64 of the bytes in a string field.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -796,8 +801,8 @@ export enum ErrorCode {
   ACCESS_CHANGED = 61,
 
   /**
-   * The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER. The write may or may
-   * not have happened. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
+   * The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER, or a part of a write has
+   * failed. Records may be written. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
    *
    * @generated from enum value: ERROR_CODE_WRITE_INTERRUPTED = 62;
    */
