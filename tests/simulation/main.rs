@@ -66,7 +66,7 @@ fn one_run() {
     plan.controllers = number("THALWEG_SIM_CONTROLLERS").map_or(plan.controllers, |number| number as usize);
     if let Ok(name) = env::var("THALWEG_SIM_PROFILE") {
         plan.profile = Profile::named(&name)
-            .expect("mixed, blackouts, volumes, coordinators, files, restores or replaced");
+            .expect("mixed, blackouts, volumes, coordinators, files, restores, replaced or catch-up");
     }
     plan.planted = env::var("THALWEG_SIM_PLANTED").ok();
     if let Some(name) = &plan.planted {
@@ -137,6 +137,13 @@ fn producers_that_outlive_their_cluster_lose_nothing_in_the_next_one() {
     let outcome = child::run(&Plan { profile, groups, transactions, ..Plan::new(1) });
     assert_eq!(outcome.anomalies, [""; 0]);
     assert!(outcome.acknowledged >= 30, "{outcome:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_follower_that_restarts_while_it_catches_up_misses_no_deletion() {
+    let plan = Plan { profile: Profile::CatchUp, groups: false, transactions: false, ..Plan::new(1) };
+    assert_eq!(child::run(&plan).anomalies, [""; 0]);
 }
 
 /// Runs a seed of this profile. Each has its own test, and so its own processor and time limit.

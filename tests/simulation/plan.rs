@@ -23,10 +23,12 @@ pub enum Profile {
     Restores,
     /// The only fault is that a new cluster replaces the whole old one, while producers run.
     Replaced,
+    /// The only faults are that a follower of a compacted log is away for long, and restarts while it catches up.
+    CatchUp,
 }
 
 impl Profile {
-    const ALL: [Profile; 7] = [
+    const ALL: [Profile; 8] = [
         Profile::Mixed,
         Profile::Blackouts,
         Profile::Volumes,
@@ -34,6 +36,7 @@ impl Profile {
         Profile::Files,
         Profile::Restores,
         Profile::Replaced,
+        Profile::CatchUp,
     ];
 
     /// Returns the profile with this name.
@@ -50,6 +53,7 @@ impl Profile {
             Profile::Files => "files",
             Profile::Restores => "restores",
             Profile::Replaced => "replaced",
+            Profile::CatchUp => "catch-up",
         }
     }
 }

@@ -48,6 +48,7 @@ fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::TrustsAbortIndex => (Profile::Files, &[FaultKind::DerivedFile]),
         Bug::LostMarkerStays | Bug::NextMarkerDecides => (Profile::Files, &[FaultKind::UncleanElection]),
         Bug::SameProducerIds => (Profile::Replaced, &[]),
+        Bug::CopyLooksComplete => (Profile::CatchUp, &[]),
         Bug::DelayTrustsClock => (Profile::Files, &[FaultKind::WrongClock]),
         Bug::DeliveryNotRepeated
         | Bug::DeliveryWithNewEpoch

@@ -101,6 +101,9 @@ fn drive(plan: &Plan) -> Outcome {
                 cluster.replace_all(&mut dice);
                 run_state.enter(Phase::Healed);
             }
+            Phase::Faults if plan.profile == Profile::CatchUp && lasts < DRAIN_LIMIT => {
+                cluster.apply_switches()
+            }
             Phase::Faults if lasts >= plan.faults_for => {
                 nemesis.heal(&mut cluster);
                 run_state.enter(Phase::Healed);

@@ -102,11 +102,13 @@ pub enum Bug {
     MessageIdsForgotten,
     /// A new leader does not load the message ids of deleted records.
     DeletedIdsForgotten,
+    /// A follower of a compacted log takes the age of its last segment for the time when it was last complete.
+    CopyLooksComplete,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 44] = [
+    pub const ALL: [Bug; 45] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -151,6 +153,7 @@ impl Bug {
         Bug::ConditionIgnoresUncommitted,
         Bug::MessageIdsForgotten,
         Bug::DeletedIdsForgotten,
+        Bug::CopyLooksComplete,
     ];
 
     /// The name of the bug.
@@ -200,6 +203,7 @@ impl Bug {
             Bug::ConditionIgnoresUncommitted => "condition-ignores-uncommitted",
             Bug::MessageIdsForgotten => "message-ids-forgotten",
             Bug::DeletedIdsForgotten => "deleted-ids-forgotten",
+            Bug::CopyLooksComplete => "copy-looks-complete",
         }
     }
 

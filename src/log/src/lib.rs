@@ -6,6 +6,7 @@
 //! together.
 
 pub mod checkpoint;
+mod caught_up;
 mod cleaner;
 mod committer;
 mod config;

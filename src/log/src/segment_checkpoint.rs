@@ -1,4 +1,4 @@
-//! A file with one entry for each segment of a data directory. It holds what Kafka's format has no place for.
+//! A file with one entry for each segment or log of a data directory. It holds what Kafka's format has no place for.
 //!
 //! Numbers are big-endian:
 //!

@@ -1,5 +1,6 @@
 //! The state of an open data directory: whether it failed, its logs, and the logs that wait for a sync.
 
+use crate::caught_up::CaughtUp;
 use crate::checkpoint::{
     self, CLEANER_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, PartitionOffset,
     RECOVERY_POINT_CHECKPOINT,
@@ -46,6 +47,7 @@ pub(crate) struct Volume {
     pub disk_space: DiskSpace,
     pub deleted_logs: DeletedLogs,
     pub watch: DiskWatch,
+    pub caught_up: SegmentCheckpoint<CaughtUp>,
     pub first_batches: SegmentCheckpoint<FirstBatch>,
     /// Runs work that takes long, for a reader. Not set: the work is called directly.
     pub long_work: OnceLock<LongWork>,
@@ -89,6 +91,7 @@ impl Volume {
         let (failure, observer, failure_callback) = (OnceLock::new(), OnceLock::new(), Mutex::default());
         let (syncs, checkpoints) = (Mutex::default(), Mutex::default());
         Arc::new(Volume {
+            caught_up: SegmentCheckpoint::new(Arc::clone(&storage), &path),
             first_batches: SegmentCheckpoint::new(Arc::clone(&storage), &path),
             long_work: OnceLock::new(),
             summaries: SegmentCheckpoint::new(Arc::clone(&storage), &path),
@@ -266,10 +269,11 @@ impl Volume {
         self.write_some(CLEANER_CHECKPOINT, Log::cleaned_offset)
     }
 
-    /// Writes the first batches and the summaries of the segments, if they have changed.
+    /// Writes the first batches and the summaries of the segments, and when the logs had caught up, if they have changed.
     pub fn write_segment_checkpoints(&self) -> Result<(), StateFileError> {
         let first_batches = self.first_batches.write(|| self.logs());
-        self.summaries.write(|| self.logs()).and(first_batches)
+        let caught_up = self.caught_up.write(|| self.logs());
+        self.summaries.write(|| self.logs()).and(first_batches).and(caught_up)
     }
 
     /// Removes the first batches and the summaries of segments that are gone.

@@ -43,6 +43,10 @@ pub struct BrokerNode {
     pub access: AccessMode,
     /// The object store, if the topics use one.
     pub store: Option<SimStore>,
+    /// A lower rate for replicas that catch up, in bytes per second.
+    pub throttled_rate: Option<u64>,
+    /// Set by a workload that makes its own faults: whether to start the process or to kill it.
+    pub switch: Rc<Cell<Option<bool>>>,
     disk: Rc<RefCell<SimStorage>>,
     clock: SimClock,
     running: Rc<RefCell<Option<Running>>>,
@@ -92,6 +96,8 @@ impl BrokerNode {
             has_kafka,
             access: AccessMode::Required,
             store: None,
+            throttled_rate: None,
+            switch: Rc::default(),
             disk,
             clock: SimClock::default(),
             running: Rc::default(),
@@ -165,6 +171,9 @@ impl BrokerNode {
         // Two brokers in three watch the partitions of all members that poll.
         if self.id % 3 != 1 {
             config.limits.min_watched_partitions = 1;
+        }
+        if let Some(rate) = self.throttled_rate {
+            config.replication.throttled_rate = rate;
         }
         // A sweep follows 30 s after a commit.
         config.store.interval = Duration::from_millis(500);

@@ -92,13 +92,19 @@ impl Cluster {
                 // With access control, a producer id also depends on a secret of its cluster.
                 node.access = thalweg_broker::AccessMode::Off;
             }
+            if plan.profile == Profile::CatchUp {
+                node.throttled_rate = Some(workload::catch_up::RATE);
+            }
             brokers.insert(name.clone(), node.clone());
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name, NodeKind::Broker);
         }
-        for id in
-            1..=if plan.groups || plan.transactions || plan.queues || plan.schemas { COORDINATORS } else { 0 }
-        {
+        let has_coordinators = plan.groups
+            || plan.transactions
+            || plan.queues
+            || plan.schemas
+            || plan.profile == Profile::CatchUp;
+        for id in 1..=if has_coordinators { COORDINATORS } else { 0 } {
             let name = format!("coordinator-{id}");
             let node = CoordinatorNode::new(id, name.clone(), endpoints.clone());
             sim.host(name.as_str(), move || node.clone().run());
@@ -114,6 +120,11 @@ impl Cluster {
                     workload::replaced::write(Rc::clone(run_state), bootstrap.clone(), index - 1),
                 );
                 continue;
+            }
+            if plan.profile == Profile::CatchUp {
+                let nodes = brokers.values().cloned().collect();
+                sim.client(name, workload::catch_up::run(Rc::clone(run_state), bootstrap.clone(), nodes));
+                break;
             }
             let work = Work {
                 run_state: Rc::clone(run_state),
@@ -276,9 +287,22 @@ impl Cluster {
         self.sim.bounce(node);
     }
 
+    /// Starts and kills the brokers as their [`BrokerNode::switch`] asks.
+    pub fn apply_switches(&mut self) {
+        for name in self.roster.of(NodeKind::Broker) {
+            match self.broker(&name).switch.take() {
+                Some(true) => self.start(&name),
+                Some(false) => self.crash(&name),
+                None => {}
+            }
+        }
+    }
+
     /// Returns the replicas that differ below the high watermark.
     pub fn differences(&self) -> Vec<crate::checker::Anomaly> {
-        compare::differences(&self.brokers)
+        let mut found = compare::differences(&self.brokers);
+        found.extend(self.brokers.values().flat_map(workload::catch_up::missed_deletions));
+        found
     }
 }
 

@@ -205,6 +205,7 @@ impl Log {
         segment.publish(std::iter::once(Scanned { header: *header, position }));
         self.tail.push(header, bytes, || batch.bytes().slice(HEADER_LEN..));
         self.appended(appender, std::iter::once((header, marker.copied())), now, now);
+        self.note_led(appender, now);
         Ok(self.wants_flush(appender, config))
     }
 
@@ -245,7 +246,7 @@ impl Log {
         self.check_fence(&appender, epoch, LogMode::Following)?;
         appender.now = appender.now.max(now);
         self.check_continues(&appender, &headers, epoch)?;
-        self.check_deletes(&mut appender, &headers, now)?;
+        self.check_deletes(&appender, &headers)?;
         let mut rest = Pieces::new(batches);
         let mut slices = Vec::new();
         let mut headers = &headers[..];

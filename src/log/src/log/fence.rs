@@ -143,7 +143,7 @@ impl Log {
         }
         appender.unload_message_ids(end);
         appender.fence = Some(Fence { epoch, mode });
-        appender.copying.is_streaming = false;
+        appender.copying.end_epoch(self.high_watermark());
         let start = appender.epochs.epochs().latest().filter(|latest| latest.epoch == epoch);
         Ok(start.map_or(end, |latest| latest.start))
     }

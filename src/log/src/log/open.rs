@@ -180,7 +180,7 @@ impl Log {
             led_from: Offset::ZERO,
             message_ids: None,
             id_bound: super::dedup::IdBound::unknown(*now),
-            copying: Default::default(),
+            copying: super::missed_deletes::Copying::load(&open),
             producers,
             unsynced: Vec::new(),
             since_flush: 0,

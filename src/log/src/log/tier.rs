@@ -92,6 +92,21 @@ impl Log {
         segments[first..].iter().map(|segment| segment.size()).sum()
     }
 
+    /// The size of the records from `from` on. If `from` lies inside a segment, that segment's share is estimated
+    /// from its offsets, so no file is read.
+    pub fn estimate_bytes_from(&self, from: Offset) -> u64 {
+        let segments = self.segments();
+        let next = segments.partition_point(|segment| segment.base() < from);
+        let whole: u64 = segments[next..].iter().map(|segment| segment.size()).sum();
+        let Some(split) = segments[..next].last() else { return whole };
+        let end = segments.get(next).map_or(self.log_end_offset(), |segment| segment.base());
+        if from >= end {
+            return whole;
+        }
+        let share = (end.get() - from.get()) as f64 / (end.get() - split.base().get()) as f64;
+        whole + (split.size() as f64 * share).round() as u64
+    }
+
     /// The leader epochs of the records on this disk.
     pub fn epochs(&self) -> LeaderEpochs {
         self.appender.lock().epochs.epochs().clone()

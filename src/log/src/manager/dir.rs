@@ -83,6 +83,7 @@ impl DataDir {
         let volume = Volume::new(Arc::clone(storage), path.to_owned(), secret);
         volume.first_batches.load();
         volume.summaries.load();
+        volume.caught_up.load();
         volume.long_work.get_or_init(|| config.long_work);
         volume.set_damaged(data_dir::is_damaged(&**storage, path)?);
         let (id, opened) = (properties.directory_id, OnceLock::new());

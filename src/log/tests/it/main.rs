@@ -31,6 +31,7 @@ mod reads;
 mod replicas;
 mod retention;
 mod set_aside;
+mod sizes;
 mod tails;
 mod transacted;
 mod transaction_model;

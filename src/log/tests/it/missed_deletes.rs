@@ -5,7 +5,7 @@ use crate::harness::{EPOCH, NOW, read_from};
 use crate::transacted::Server;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::{AppendError, LogConfig, ReadBound};
 
 const RETENTION_MS: i64 = 60_000;
@@ -25,6 +25,7 @@ fn replicas() -> (Server, Server) {
     let (leader, follower) = (Server::new(config.clone()), Server::new(config));
     write(&leader, Some("old"));
     leader.replicate_to(&follower);
+    follower.log.note_leaders_end(Offset(1), || NOW);
     write(&leader, None);
     (leader, follower)
 }
@@ -39,7 +40,7 @@ fn clean_twice(leader: &Server) {
 }
 
 fn follow(leader: &Server, follower: &Server, now: Timestamp) -> Result<Offset, AppendError> {
-    follower.log.begin_copying(now);
+    follower.log.begin_copying(EPOCH, now);
     let batches = read_from(&leader.log, follower.log.log_end_offset(), ReadBound::LogEnd);
     follower.log.append_as_follower(&batches, EPOCH, now)
 }
@@ -86,7 +87,7 @@ fn the_leader_keeps_tombstones_for_a_follower_that_is_on_its_way() {
 #[test]
 fn young_records_before_the_gap_do_not_hide_it() {
     let (leader, follower) = replicas();
-    follower.log.begin_copying(after(3));
+    follower.log.begin_copying(EPOCH, after(3));
     leader.plain();
     let next = leader.log.read(Offset(1), 1, ReadBound::LogEnd, true).unwrap();
     follower.log.append_as_follower(&next.data, EPOCH, after(3)).unwrap();
@@ -101,4 +102,62 @@ fn a_leader_with_a_damaged_segment_lets_no_follower_drop_its_copy() {
     let stream = leader.log.tail_reader(follower.log.log_end_offset());
     leader.log.report_damage(Offset(0), "a test says so");
     assert!(stream.read(follower.log.log_end_offset(), 1 << 20).is_err());
+}
+
+#[test]
+fn a_restart_or_a_new_stream_does_not_make_a_partial_copy_current() {
+    for (restart, copied_at) in
+        [(Some(true), after(3)), (Some(false), after(3)), (None, after(3)), (None, NOW)]
+    {
+        let (leader, mut follower) = replicas();
+        follower.log.begin_copying(EPOCH, copied_at);
+        follower.sim.set_time(after(3));
+        let next = leader.log.read(Offset(1), 1, ReadBound::LogEnd, true).unwrap();
+        follower.log.append_as_follower(&next.data, EPOCH, after(3)).unwrap();
+        follower.commit();
+        write(&leader, None);
+        clean_twice(&leader);
+        if let Some(is_clean) = restart {
+            follower = follower.restart(is_clean);
+        }
+        assert!(
+            matches!(follow(&leader, &follower, after(3)), Err(AppendError::MissedDeletes)),
+            "{restart:?}"
+        );
+    }
+}
+
+#[test]
+fn leaders_and_followers_know_after_a_restart_when_they_had_caught_up() {
+    let (leader, follower) = replicas();
+    assert!(leader.log.is_outdated(NOW), "nothing is committed");
+    for server in [leader, follower] {
+        server.commit();
+        let server = server.restart(true);
+        assert!(!server.log.is_outdated(after(1).saturating_add_millis(-1)));
+        assert!(server.log.is_outdated(after(1)));
+        assert!(server.log.is_outdated(after(-1)), "the clock is wrong");
+    }
+}
+
+#[test]
+fn a_log_that_was_cut_has_not_caught_up() {
+    let (leader, follower) = replicas();
+    leader.replicate_to(&follower);
+    follower.log.note_leaders_end(Offset(2), || after(3));
+    follower.log.truncate_to(Offset(1), EPOCH).unwrap();
+    clean_twice(&leader);
+    assert!(matches!(follow(&leader, &follower, after(3)), Err(AppendError::MissedDeletes)));
+}
+
+#[test]
+fn a_first_copy_continues_after_a_restart_but_only_from_the_same_leader() {
+    let (leader, _) = replicas();
+    let follower = Server::new(leader.config.clone());
+    follow(&leader, &follower, NOW).unwrap();
+    let follower = follower.restart(true);
+    follower.log.begin_copying(EPOCH, NOW);
+    assert!(!follower.log.is_outdated(NOW));
+    follower.log.begin_copying(LeaderEpoch(EPOCH.get() + 1), NOW);
+    assert!(follower.log.is_outdated(NOW));
 }

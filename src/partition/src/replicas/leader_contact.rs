@@ -12,12 +12,15 @@ use tokio::time::Instant;
 
 /// A leader that has not answered for this time counts as cut off.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How old the last answered ping may be before [`LeaderContact::max_message_age`] asks for another one.
+const TIMING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pings on one connection to a leader. They cover all partitions that are followed on it.
 #[derive(Debug)]
 pub struct LeaderContact {
     pings: watch::Sender<Pings>,
     asked: Notify,
+    opened: Instant,
 }
 
 /// The numbers of the newest pings.
@@ -28,6 +31,10 @@ struct Pings {
     answered: u64,
     /// Since when an answer is due.
     due_since: Option<Instant>,
+    /// A ping that is not answered yet, and when it was sent.
+    timed: Option<(u64, Instant)>,
+    /// When a ping was sent that is answered. The leader has sent all further messages after that.
+    confirmed: Option<Instant>,
     is_closed: bool,
 }
 
@@ -35,7 +42,7 @@ impl LeaderContact {
     /// The contact of a new connection. Its first ping shows whether the leader's version answers pings.
     pub fn new() -> Arc<LeaderContact> {
         let pings = watch::Sender::new(Pings { wanted: 1, ..Pings::default() });
-        Arc::new(LeaderContact { pings, asked: Notify::new() })
+        Arc::new(LeaderContact { pings, asked: Notify::new(), opened: Instant::now() })
     }
 
     /// Whether the leader answers.
@@ -75,6 +82,16 @@ impl LeaderContact {
         }
     }
 
+    /// How long ago the leader can have sent the message that arrives now. A process that was frozen reads old
+    /// messages. Asks for pings that keep this time short.
+    pub(crate) fn max_message_age(&self) -> Duration {
+        let age = self.pings.borrow().confirmed.unwrap_or(self.opened).elapsed();
+        if age > TIMING_INTERVAL && self.pings.borrow().timed.is_none() {
+            self.ask();
+        }
+        age
+    }
+
     /// Whether a ping must be sent.
     pub(crate) fn is_asked(&self) -> bool {
         let pings = self.pings.borrow();
@@ -92,6 +109,7 @@ impl LeaderContact {
         self.pings.send_if_modified(|pings| {
             if pings.wanted > pings.sent {
                 (ping, pings.sent) = (pings.wanted, pings.wanted);
+                pings.timed.get_or_insert((ping, Instant::now()));
             }
             false
         });
@@ -102,6 +120,9 @@ impl LeaderContact {
     pub(crate) fn answered(&self, ping: u64) {
         self.pings.send_modify(|pings| {
             pings.answered = ping.clamp(pings.answered, pings.sent);
+            if let Some((_, sent)) = pings.timed.take_if(|(timed, _)| *timed <= ping) {
+                pings.confirmed = Some(sent);
+            }
             pings.due_since = (pings.answered < pings.wanted).then(Instant::now);
         });
     }
@@ -116,6 +137,18 @@ impl LeaderContact {
 mod tests {
     use super::*;
     use futures_util::FutureExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_count_as_old_until_a_new_ping_is_answered() {
+        let contact = LeaderContact::new();
+        let before_freeze = contact.take_ping();
+        let frozen = Duration::from_secs(3_600);
+        tokio::time::advance(frozen).await;
+        contact.answered(before_freeze);
+        assert_eq!(contact.max_message_age(), frozen);
+        contact.answered(contact.take_ping());
+        assert_eq!(contact.max_message_age(), Duration::ZERO);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_ping_that_is_sent_after_the_question_answers_it() {

@@ -37,16 +37,20 @@ pub fn apply(
         let to = appended?;
         partition.traffic().followed(bytes);
         let bytes = bytes as u64;
-        Some(AppendedBatches { bytes, from, to, high_watermark: Offset(news.high_watermark) })
+        let high_watermark = Offset(news.high_watermark);
+        let needs_this_stream = to < high_watermark && log.is_outdated(now);
+        Some(AppendedBatches { bytes, from, to, high_watermark, needs_this_stream })
     };
     // Ignore a leader that was replaced meanwhile: the log may have been truncated and written again.
     if partition.following().is_some_and(|role| role.leader_epoch == epoch) {
         partition.followed(Offset(news.high_watermark));
-        log.note_leaders_end(Offset(news.high_watermark));
+        let is_current = !news.is_high_watermark_unknown && news.end.is_none();
+        if is_current {
+            let age_ms = || i64::try_from(contact.max_message_age().as_millis()).unwrap_or(i64::MAX);
+            log.note_leaders_end(Offset(news.high_watermark), || now.saturating_add_millis(-age_ms()));
+        }
         // The own high watermark is lower if committed records are missing here.
-        let is_in_step = log.high_watermark().get() == news.high_watermark
-            && !news.is_high_watermark_unknown
-            && news.end.is_none();
+        let is_in_step = is_current && log.high_watermark().get() == news.high_watermark;
         deleted_ids::raise_log_start(log, Offset(news.log_start_offset), is_in_step);
         partition.set_in_step(is_in_step.then_some((epoch, contact)));
     }

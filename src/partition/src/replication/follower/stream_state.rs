@@ -91,6 +91,8 @@ pub struct AppendedBatches {
     pub to: Offset,
     /// The leader's high watermark, as sent with the batches.
     pub high_watermark: Offset,
+    /// Whether the log may have to be copied again if it continues on another stream (ADR 34).
+    pub needs_this_stream: bool,
 }
 
 /// The state of one stream. The owner gives each partition a key.
@@ -335,7 +337,7 @@ impl StreamState {
             Class::Main => (behind > self.config.far_behind()).then_some(Class::CatchUp),
             Class::CatchUp => {
                 self.check_progress(now);
-                let is_near = behind <= self.config.near_bytes;
+                let is_near = behind <= self.config.near_bytes && !took.needs_this_stream;
                 if is_near {
                     // The last bytes come on the main stream, which has no limit. So count them here.
                     self.throttle.charge(behind, now);

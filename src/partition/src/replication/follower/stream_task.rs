@@ -355,8 +355,8 @@ impl StreamTask {
                 paused: partition.paused(),
             }
         });
-        for (key, _) in request.follow.iter().filter_map(|follow| self.stream.partition_of(follow.slot)) {
-            followed[&key].partition.log().begin_copying(self.shared.seams.clock.steady());
+        for (key, epoch) in request.follow.iter().filter_map(|follow| self.stream.partition_of(follow.slot)) {
+            followed[&key].partition.log().begin_copying(epoch, self.shared.seams.clock.steady());
         }
         ReplicateRequest { ping: self.contact.take_ping(), ..request }
     }

@@ -38,7 +38,13 @@ fn main_stream(keys: u32) -> StreamState {
 }
 
 fn took(from: i64, to: i64, bytes: u64, high_watermark: i64) -> AppendedBatches {
-    AppendedBatches { bytes, from: Offset(from), to: Offset(to), high_watermark: Offset(high_watermark) }
+    AppendedBatches {
+        bytes,
+        from: Offset(from),
+        to: Offset(to),
+        high_watermark: Offset(high_watermark),
+        needs_this_stream: false,
+    }
 }
 
 #[test]
