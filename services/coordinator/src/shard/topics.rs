@@ -8,7 +8,7 @@ use thalweg_core::access::{Operation, Reader, Resource};
 use thalweg_core::group::heartbeat::MAX_PATTERN;
 use thalweg_core::group::{TopicLookup, TopicSpec};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::pattern::from_re2;
+use thalweg_core::pattern::from_re2_for_ascii;
 use thalweg_core::{TopicId, TopicName};
 
 /// Maximum size in bytes of a compiled pattern and of its match cache.
@@ -70,7 +70,7 @@ fn compile(pattern: &str) -> Result<Regex, String> {
         // compile with Unicode.
         with(false).or_else(|_| with(true)).map_err(|error| error.to_string())
     };
-    let pattern = from_re2(pattern);
+    let pattern = from_re2_for_ascii(pattern);
     // Compile the pattern alone first, so that a pattern like `a)(b` cannot close the group.
     build(&pattern)?;
     build(&format!("^(?:{pattern})$"))
@@ -170,5 +170,24 @@ impl ImageTopics for ClusterTopics {
 
     fn image(&self) -> &Arc<MetadataImage> {
         &self.image
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_as_in_re2() {
+        for (pattern, name, other) in [
+            (r"orders[\w-.]+", "orders.eu-1", "orders"),
+            (r"[\w-.]{1,249}", "a-b", ""),
+            (r"\pL+\.\p{Latin}{1,100}", "a.b", "a.1"),
+            (r"[--9]\101", ".A", "aA"),
+            (r"(?P<1>a)(?ii)b\b", "aB", "AB"),
+        ] {
+            let regex = compile(pattern).unwrap();
+            assert!(regex.is_match(name.as_bytes()) && !regex.is_match(other.as_bytes()), "{pattern}");
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::Client;
+use thalweg_core::pattern::from_re2_for_ascii;
 use tokio::time::Instant;
 
 /// How often new topics are compared with the pattern.
@@ -19,12 +20,13 @@ pub struct PatternTopics {
 }
 
 impl PatternTopics {
-    /// Parses a pattern.
+    /// Parses a pattern in the syntax of RE2, as a coordinator does for a group.
     pub fn new(pattern: &str) -> Result<PatternTopics, CliError> {
         let wrong = |error| CliError::usage(format_args!("--pattern {pattern:?}: {error}"));
+        let rewritten = from_re2_for_ascii(pattern);
         // Check the pattern alone first: a pattern like `a)|(b` must not close the group.
-        Regex::new(pattern).map_err(wrong)?;
-        let pattern = Regex::new(&format!("^(?:{pattern})$")).map_err(wrong)?;
+        Regex::new(&rewritten).map_err(wrong)?;
+        let pattern = Regex::new(&format!("^(?:{rewritten})$")).map_err(wrong)?;
         Ok(PatternTopics { pattern, known: BTreeSet::new(), next_check: Instant::now() })
     }
 
