@@ -1,7 +1,9 @@
 //! The HTTP API and gRPC-Web. `scripts/check-console` tries the page in a browser.
 
+mod lines;
 mod reading;
 mod senders;
+mod webhooks;
 
 use crate::harness::{Api, Cluster, Dev, Setup, Transactional, free_ports, within};
 use serde_json::{Value, json};
@@ -227,6 +229,8 @@ async fn the_openapi_file_has_the_parameters_that_the_broker_knows() {
             .iter()
             // The schema registry ignores unknown parameters.
             .filter(|(name, operation)| *name != "parameters" && operation["tags"][0] != "schemas")
+            // The webhook handshake takes the parameters of a write.
+            .filter(|(name, _)| *name != "options")
             .map(move |method| (path, method))
     }));
     assert_eq!(operations.len(), 20);

@@ -1,10 +1,15 @@
 //! Finds the token of a request, and passes it on as gRPC expects it.
 
 use crate::cookie::Cookie;
+use crate::error::HttpError;
+use crate::query::Query;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, COOKIE};
 use http::{HeaderMap, HeaderValue};
+
+/// The parameter for a token in a URL.
+const URL_PARAMETER: &str = "access_token";
 
 /// The header `authorization` for a token. `None` if the token is not one line.
 pub(crate) fn bearer(token: &[u8]) -> Option<HeaderValue> {
@@ -39,4 +44,23 @@ pub(crate) fn prepare_call(headers: &mut HeaderMap, cookie: Option<&Cookie>) {
     headers.remove(COOKIE);
     headers.remove(AUTHORIZATION);
     headers.extend(credentials.into_iter().map(|value| (AUTHORIZATION, value)));
+}
+
+/// Moves a token from the URL to the header `authorization`, so that all rules for credentials apply to it.
+pub(crate) fn move_from_url(query: &mut Query, headers: &mut HeaderMap) -> Result<(), HttpError> {
+    if let Some(credential) = query.bytes(URL_PARAMETER)?.as_deref().and_then(bearer) {
+        headers.append(AUTHORIZATION, credential);
+    }
+    Ok(())
+}
+
+/// Cuts a message before a token. Errors are logged, and they quote the token if a URL has a wrong separator.
+pub(crate) fn without_url_token(message: String) -> String {
+    let mut ends = message.match_indices(URL_PARAMETER).map(|(start, name)| start + name.len());
+    match ends.find(|end| message[*end..].starts_with(['=', '%'])) {
+        Some(end) => {
+            format!("{}=... (put ? before the first parameter, and & before each other)", &message[..end])
+        }
+        None => message,
+    }
 }

@@ -110,16 +110,16 @@ pub(crate) async fn redrive(
     let mut request =
         v1::RedriveDeadLettersRequest { group_id, topic, partition, offset, include_unknown, resume: None };
     let mut total = v1::RedriveDeadLettersResponse::default();
-    let mut status = StatusCode::OK;
+    let mut failure = None;
     loop {
         let step = queues(upstream.clone()).redrive_dead_letters(request.clone()).await?.into_inner();
-        if step.refused.iter().any(|letter| !letter.is_unusable) {
-            status = StatusCode::CONFLICT;
+        if let Some(letter) = step.refused.iter().find(|letter| !letter.is_unusable) {
+            failure = Some(letter.error.clone().unwrap_or_default());
         }
         request.resume = total.add_step(step);
         total.refused.truncate(MAX_LISTED_REFUSALS);
         if request.resume.is_none() {
-            return Ok(json_response(status, &redrive_json(id, &total)));
+            return Ok(crate::items_response(&redrive_json(id, &total), failure.as_ref()));
         }
     }
 }

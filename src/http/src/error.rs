@@ -1,5 +1,6 @@
 //! [`HttpError`]: a failure as JSON, with its code and what to do about it.
 
+use crate::credential;
 use crate::json_response;
 use http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
@@ -16,10 +17,12 @@ pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json"
 #[derive(Debug, Clone)]
 pub(crate) struct HttpError {
     pub(crate) status: StatusCode,
-    error: Box<ApiError>,
+    pub(crate) error: Box<ApiError>,
     remedy: &'static str,
     /// With 405: the methods of the path.
     allowed: Option<&'static str>,
+    /// The line of the body that has caused the error, from 1 on.
+    line: Option<usize>,
 }
 
 impl HttpError {
@@ -30,7 +33,8 @@ impl HttpError {
             StatusCode::PAYLOAD_TOO_LARGE => ErrorCode::MessageTooLarge,
             _ => ErrorCode::InvalidRequest,
         };
-        HttpError { status, error: Box::new(ApiError::new(code, message)), remedy, allowed: None }
+        let message = credential::without_url_token(message.into());
+        HttpError { status, error: Box::new(ApiError::new(code, message)), remedy, allowed: None, line: None }
     }
 
     /// A request with a wrong parameter or body.
@@ -56,6 +60,11 @@ impl HttpError {
             Some(moved) => ApiError { field: self.error.field, ..moved }.into(),
             None => self,
         }
+    }
+
+    /// Names the line of the body that has caused the error.
+    pub(crate) fn in_line(self, line: usize) -> HttpError {
+        HttpError { line: Some(line), ..self }
     }
 
     /// Whether a write with this error may have happened.
@@ -85,6 +94,10 @@ impl HttpError {
         if let Some((index, _)) = self.error.record() {
             error["record_index"] = json!(index);
         }
+        if let Some(line) = self.line {
+            error["message"] = json!(format!("line {line}: {}", self.error.message));
+            error["line"] = json!(line);
+        }
         if let Some(end) = self.error.end_offset() {
             error["end_offset"] = json!(end.get());
             error["may_fit_later"] = json!(self.error.may_fit_later());
@@ -99,6 +112,7 @@ impl HttpError {
     /// The answer with the status and the headers of this error.
     pub(crate) fn respond_with(&self, body: &Value) -> Response<Body> {
         let mut response = json_response(self.status, body);
+        response.extensions_mut().insert(ApiError::clone(&self.error));
         let header = match self.status {
             StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, "Bearer")),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Some((RETRY_AFTER, "1")),
@@ -110,7 +124,8 @@ impl HttpError {
 }
 
 impl From<ApiError> for HttpError {
-    fn from(error: ApiError) -> HttpError {
+    fn from(mut error: ApiError) -> HttpError {
+        error.message = credential::without_url_token(error.message);
         let status = match grpc_code(error.code) {
             _ if error.code == ErrorCode::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             // Waiting a second would not help.
@@ -125,7 +140,13 @@ impl From<ApiError> for HttpError {
             Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        HttpError { status, remedy: remedy(&error, status), error: Box::new(error), allowed: None }
+        HttpError {
+            status,
+            remedy: remedy(&error, status),
+            error: Box::new(error),
+            allowed: None,
+            line: None,
+        }
     }
 }
 

@@ -85,6 +85,7 @@ pub(crate) fn check_origin<B>(request: &Request<B>, settings: &Settings) -> Resu
         origin.and_then(|origin| origin.to_str().ok()?.split_once("://")?.1.parse::<Authority>().ok());
     match (site, origin) {
         (None, None) => Ok(Caller::Program),
+        (None, Some(origin)) if is_dns_name(origin.as_bytes()) => Ok(Caller::Program),
         (Some(site), _) if site == "same-origin" || site == "none" => Ok(Caller::OwnPage),
         (None, _) if named.is_some() && named == authority(request) => Ok(Caller::OwnPage),
         // A proxy has changed the header Host. So the origin has the name that the browser knows.
@@ -99,6 +100,12 @@ pub(crate) fn check_origin<B>(request: &Request<B>, settings: &Settings) -> Resu
         ))),
         (_, None) => Err(other_site("pages of other sites may not use this API")),
     }
+}
+
+/// Whether an origin is a bare DNS name, as senders of CloudEvents 1.0 write it. A browser's origin has a scheme, or
+/// is `null`.
+fn is_dns_name(origin: &[u8]) -> bool {
+    origin.contains(&b'.') && origin.iter().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(byte))
 }
 
 /// The refusal of a page of another site.
@@ -142,7 +149,8 @@ impl Caller {
                 headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Thalweg\""));
             }
             Caller::AllowedPage(origin) => {
-                let exposed = "retry-after, grpc-status, grpc-message, grpc-status-details-bin";
+                let exposed = "retry-after, grpc-status, grpc-message, grpc-status-details-bin, thalweg-warning, \
+                    thalweg-error-code, thalweg-retriable, thalweg-maybe-written";
                 headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
                 headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
                 // `sendBeacon` needs it. The cookie does not count for this caller.

@@ -1,12 +1,20 @@
 //! [`Input`]: how the body of a write is divided into records.
 
 use crate::body::as_utf8;
+use crate::cloud_events;
 use crate::error::HttpError;
+use http::HeaderMap;
+use http::header::CONTENT_TYPE;
 use thalweg_json::walk;
 
-/// How the lines of a read begin that are not records.
-const NOTICES: [&str; 3] =
-    [r#"{"error":{"code":"#, r#"{"skipped":{"partition":"#, r#"{"heartbeat":{"from":"#];
+/// The content types of JSON lines.
+const JSON_LINES: [&str; 5] = [
+    "application/x-ndjson",
+    "application/ndjson",
+    "application/jsonl",
+    "application/jsonlines",
+    "application/x-jsonlines",
+];
 
 /// The form of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +29,10 @@ pub(crate) enum Input {
     Values,
     /// Values of JSON in an array.
     Array,
+    /// JSON lines without the parameter `input`. Each line is a record or a value, by its own shape.
+    JsonLines,
+    /// CloudEvents in an array.
+    Events,
 }
 
 impl Input {
@@ -35,65 +47,127 @@ impl Input {
         }
     }
 
-    /// Whether JSON lines are an export, and not a sender's own. One line of an export is enough, so that a damaged
-    /// export stays an error.
-    pub(crate) fn is_export(body: &[u8]) -> bool {
-        let is_notice = |json: &str| NOTICES.iter().any(|start| json.starts_with(start));
-        let mut values = walk::values(json_text(body).unwrap_or_default()).map_while(Result::ok);
-        values.any(|json| is_notice(json) || thalweg_json::is_record(json.as_bytes()))
+    /// The form of a request's body. `named` is the parameter `input`.
+    pub(crate) fn of_request(named: Option<Input>, request: &HeaderMap) -> Input {
+        let media_type = media_type(request);
+        match named {
+            None | Some(Input::Array) if media_type == cloud_events::JSON_BATCH => Input::Events,
+            Some(named) => named,
+            None if JSON_LINES.contains(&&*media_type) && !cloud_events::is_binary(request) => {
+                Input::JsonLines
+            }
+            None => Input::Body,
+        }
     }
 
-    /// Whether the first value has all fields of an exported record.
-    pub(crate) fn begins_with_whole_record(body: &[u8]) -> bool {
-        let first = walk::values(json_text(body).unwrap_or_default()).next();
-        matches!(first, Some(Ok(json)) if thalweg_json::is_export(json.as_bytes()))
-    }
-
-    /// Calls `visit` with the bytes of each record. Its error says why they are not a record.
+    /// Calls `visit` with the line number and the bytes of each record. Its error says why they are not a record.
     pub(crate) fn split<'a>(
         self,
         body: &'a [u8],
-        mut visit: impl FnMut(&'a [u8]) -> Result<(), String>,
+        mut visit: impl FnMut(usize, &'a [u8]) -> Result<(), String>,
     ) -> Result<(), HttpError> {
-        let remedy = match self {
-            Input::Json => {
-                r#"write each record like {"key": "k", "value": "text"}. To store JSON as it is, use input=body, input=values or input=array"#
-            }
-            Input::Array => "send an array of JSON, or use input=values for JSON lines",
-            _ => "send JSON, or use input=lines for lines of any text",
-        };
+        let mut numbers = LineNumbers::new(body);
         let mut visit = |bytes: &'a [u8]| {
-            visit(bytes).map_err(|why| {
-                let before = &body[..bytes.as_ptr().addr() - body.as_ptr().addr()];
-                format!(
-                    "line {} is not a record: {why}",
-                    before.iter().filter(|byte| **byte == b'\n').count() + 1
-                )
-            })
+            let line = numbers.of(bytes);
+            visit(line, bytes).map_err(|why| self.error(format!("not a record: {why}")).in_line(line))
         };
-        let split = match self {
+        match self {
             Input::Body => visit(body),
             Input::Lines => {
                 let mut lines = body.split_inclusive(|byte| *byte == b'\n');
                 lines.try_for_each(|line| visit(line.strip_suffix(b"\n").unwrap_or(line)))
             }
-            Input::Json | Input::Values | Input::Array => {
-                let text = json_text(body)?;
-                if self == Input::Array || (self == Input::Json && text.trim_start().starts_with('[')) {
-                    walk::elements(text, |json| visit(json.as_bytes()))
-                } else {
-                    let not_json = |why| format!("the body is not valid JSON: {why}");
-                    walk::values(text).try_for_each(|json| visit(json.map_err(not_json)?.as_bytes()))
-                }
+            Input::Array | Input::Events => self.split_array(json_text(body)?, visit),
+            Input::Json if as_utf8(body)?.trim_ascii_start().starts_with(b"[") => {
+                self.split_array(json_text(body)?, visit)
+            }
+            Input::Json | Input::Values | Input::JsonLines => self.split_values(json_text(body)?, visit),
+        }
+    }
+
+    fn split_array<'a>(
+        self,
+        text: &'a str,
+        mut visit: impl FnMut(&'a [u8]) -> Result<(), HttpError>,
+    ) -> Result<(), HttpError> {
+        let mut visited = Ok(());
+        let walked = walk::elements(text, |json| {
+            if visited.is_ok() {
+                visited = visit(json.as_bytes());
+            }
+            Ok(())
+        });
+        // The parser's message has the line and the column.
+        visited.and(walked.map_err(|why| self.error(why)))
+    }
+
+    fn split_values<'a>(
+        self,
+        text: &'a str,
+        mut visit: impl FnMut(&'a [u8]) -> Result<(), HttpError>,
+    ) -> Result<(), HttpError> {
+        let mut rest = text.trim_ascii_start();
+        for json in walk::values(text) {
+            // The parser notices a missing bracket only in a later line, so name the line where the value begins.
+            let json = json.map_err(|why| {
+                let line = LineNumbers::new(text.as_bytes()).of(rest.as_bytes());
+                self.error(format!("not valid JSON: {why}")).in_line(line)
+            })?;
+            visit(json.as_bytes())?;
+            rest = rest.strip_prefix(json).unwrap_or(rest).trim_ascii_start();
+        }
+        Ok(())
+    }
+
+    fn error(self, message: String) -> HttpError {
+        let remedy = match self {
+            Input::Json => {
+                r#"write each record like {"key": "k", "value": "text"}. To store JSON as it is, use input=body, input=values or input=array"#
+            }
+            Input::JsonLines => {
+                "correct the line, or use input=json for records, input=values to store JSON as it is, or input=lines for any text"
+            }
+            Input::Array => "send an array of JSON, or use input=values for JSON lines",
+            Input::Events => "send an array of CloudEvents, or one event as application/cloudevents+json",
+            Input::Body | Input::Lines | Input::Values => {
+                "send JSON, or use input=lines for lines of any text"
             }
         };
-        split.map_err(|message| HttpError::invalid(message, remedy))
+        HttpError::invalid(message, remedy)
+    }
+}
+
+/// The content type of a request, in lowercase and without parameters.
+pub(crate) fn media_type(request: &HeaderMap) -> String {
+    let name = request.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    name.unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+/// Finds the line numbers of slices of a body, which must come in order.
+struct LineNumbers<'a> {
+    rest: &'a [u8],
+    /// The line in which `rest` begins, from 1 on.
+    line: usize,
+}
+
+impl<'a> LineNumbers<'a> {
+    fn new(body: &'a [u8]) -> LineNumbers<'a> {
+        LineNumbers { rest: body, line: 1 }
+    }
+
+    fn of(&mut self, slice: &[u8]) -> usize {
+        let (before, rest) = self.rest.split_at(slice.as_ptr().addr() - self.rest.as_ptr().addr());
+        self.rest = rest;
+        self.line += before.iter().filter(|byte| **byte == b'\n').count();
+        self.line
     }
 }
 
 fn json_text(body: &[u8]) -> Result<&str, HttpError> {
-    str::from_utf8(as_utf8(body)?).map_err(|error| {
+    let body = as_utf8(body)?;
+    str::from_utf8(body).map_err(|error| {
         let message = format!("the body is not UTF-8 at byte {}", error.valid_up_to());
-        HttpError::invalid(message, "convert it, or use input=lines for lines of any bytes")
+        let line = LineNumbers::new(body).of(&body[error.valid_up_to()..]);
+        HttpError::invalid(message, "convert it, or use input=lines for lines of any bytes").in_line(line)
     })
 }

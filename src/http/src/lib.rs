@@ -2,11 +2,13 @@
 //! Confluent's API for schemas.
 //!
 //! It has no access to the broker. Each request becomes gRPC calls in the same process, with the caller's own
-//! credential. So rights, quotas and the audit log exist once.
+//! credential. So rights, quotas and the audit log exist once. The response to a failed request has its `ApiError` as an
+//! extension, for metrics and the log.
 #![forbid(unsafe_code)]
 
 mod assets;
 mod body;
+mod cloud_events;
 mod cookie;
 mod credential;
 mod dead_jobs;
@@ -15,7 +17,9 @@ mod error;
 mod groups;
 mod guard;
 mod input;
+mod line;
 mod message_ids;
+mod operation;
 mod query;
 mod queues;
 mod read;
@@ -25,6 +29,7 @@ mod schemas;
 mod session;
 mod topics;
 mod upstream;
+mod webhook;
 mod write;
 
 pub use upstream::Admission;
@@ -41,11 +46,15 @@ use http_body::Body as _;
 use query::Query;
 use registry::RegistryError;
 use std::sync::Arc;
+use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::server::{Calls, WebFront};
 use tonic::body::Body;
 use tonic_web::GrpcWebLayer;
 use tower::{Layer, ServiceExt};
 use upstream::Upstream;
+
+/// The methods of `/topics/NAME/records`.
+const RECORD_METHODS: &str = "GET, HEAD, POST, OPTIONS";
 
 /// The settings of the front end.
 #[derive(Debug, Clone)]
@@ -73,6 +82,14 @@ impl Front {
     /// A front end with these settings.
     pub fn new(settings: Settings) -> Front {
         Front { bodies: Bodies::new(settings.max_body_bytes), settings }
+    }
+
+    /// The name of the gRPC method that does the main work of a request. With gRPC-Web, it can be any text.
+    pub fn operation<'a, B>(&self, request: &'a Request<B>) -> Option<&'a str> {
+        operation::of(
+            request.method().as_str(),
+            behind_prefix(request.uri().path(), &self.settings.path_prefix),
+        )
     }
 
     /// Answers a request that the guards let through.
@@ -118,11 +135,15 @@ impl Front {
             let answer = registry::serve(Upstream::new(calls, &head), &self.bodies, &head, body).await;
             return Ok(answer.unwrap_or_else(RegistryError::into_response));
         }
-        let (upstream, query) =
-            (Upstream::new(calls, &head), Query::parse(head.uri.query().unwrap_or_default()));
+        let mut query = Query::parse(head.uri.query().unwrap_or_default());
         let path =
             Vec::from_iter(head.uri.path().trim_matches('/').split('/').take(4).map(query::decode_path));
         let path = Vec::from_iter(path.iter().map(String::as_str));
+        if let ["topics", _, "records"] = path[..] {
+            // `EventSource` and some webhooks cannot send headers.
+            credential::move_from_url(&mut query, &mut head.headers)?;
+        }
+        let upstream = Upstream::new(calls, &head);
         let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
         match (&path[..], method) {
             (["topics"], &Method::GET) => topics::list(upstream, query).await,
@@ -137,6 +158,9 @@ impl Front {
             (["topics", name, "records"], &Method::POST) => {
                 let options = write::Options::parse(query, &head.headers)?;
                 write::write(upstream, name, options, &self.bodies, &head, body).await
+            }
+            (["topics", name, "records"], &Method::OPTIONS) => {
+                webhook::handshake(upstream, name, query, &head.headers).await
             }
             (["topics", name, "delayed"], &Method::GET) => delays::list(upstream, name, query).await,
             (["topics", name, "delayed"], &Method::PATCH) => delays::reschedule(upstream, name, query).await,
@@ -179,7 +203,7 @@ impl Front {
             (["session"], &Method::DELETE) => Ok(session::log_out(upstream, &cookie, &head).await),
             (["topics"] | ["groups"] | ["groups", _], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["topics", _], _) => Err(HttpError::wrong_method("GET, HEAD, PUT, DELETE")),
-            (["topics", _, "records"], _) => Err(HttpError::wrong_method("GET, HEAD, POST")),
+            (["topics", _, "records"], _) => Err(HttpError::wrong_method(RECORD_METHODS)),
             (["topics", _, "delayed"], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH, DELETE")),
             (["session"], _) => Err(HttpError::wrong_method("POST, DELETE")),
             _ => Err(HttpError::refused(
@@ -221,11 +245,7 @@ impl WebFront for Front {
 /// Removes what a proxy has left before the path: the prefix, and further slashes.
 fn remove_prefix(request: &mut Request<()>, prefix: &str) {
     let whole = request.uri().path_and_query().map_or("", |path| path.as_str());
-    let path = whole.trim_start_matches('/');
-    let behind = path
-        .strip_prefix(prefix.trim_matches('/'))
-        .filter(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
-    let path = behind.unwrap_or(path).trim_start_matches('/');
+    let path = behind_prefix(whole, prefix);
     if path.len() + 1 < whole.len() {
         let mut parts = request.uri().clone().into_parts();
         parts.path_and_query = format!("/{path}").parse().ok();
@@ -233,6 +253,15 @@ fn remove_prefix(request: &mut Request<()>, prefix: &str) {
             *request.uri_mut() = uri;
         }
     }
+}
+
+/// A path without the prefix and without leading slashes.
+fn behind_prefix<'a>(whole: &'a str, prefix: &str) -> &'a str {
+    let path = whole.trim_start_matches('/');
+    let behind = path
+        .strip_prefix(prefix.trim_matches('/'))
+        .filter(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
+    behind.unwrap_or(path).trim_start_matches('/')
 }
 
 fn is_grpc_web(head: &Parts) -> bool {
@@ -245,6 +274,14 @@ fn json_response(status: StatusCode, value: &serde_json::Value) -> Response<Body
     let mut response = Response::new(Body::new(format!("{value}\n")));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, JSON);
+    response
+}
+
+/// The answer to a request with several items. `failure` is the error of one that has failed.
+fn items_response(value: &serde_json::Value, failure: Option<&v1::Error>) -> Response<Body> {
+    let Some(error) = failure else { return json_response(StatusCode::OK, value) };
+    let mut response = json_response(StatusCode::CONFLICT, value);
+    response.extensions_mut().insert(ApiError::from_proto(error));
     response
 }
 
@@ -269,6 +306,13 @@ pub fn check_write(query: &str, body: &[u8]) -> bool {
     let _ = dead_jobs::parse_after(query);
     let _ = queues::settlements(Query::parse(query), body);
     let _ = read::Options::parse("t", Query::parse(query), &headers);
-    let options = write::Options::parse(Query::parse(query), &http::HeaderMap::new());
-    options.and_then(|options| options.records(&bytes::Bytes::copy_from_slice(body))).is_ok()
+    let has_records = |content_type: &'static str| {
+        let headers =
+            http::HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static(content_type))]);
+        let options = write::Options::parse(Query::parse(query), &headers);
+        options.and_then(|options| options.records(&bytes::Bytes::copy_from_slice(body))).is_ok()
+    };
+    has_records("application/x-ndjson");
+    has_records(cloud_events::JSON_BATCH);
+    has_records("text/plain")
 }

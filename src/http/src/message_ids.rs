@@ -1,10 +1,10 @@
 //! Turns the id of a write request into message ids for its records, so that a sender can repeat the request.
 
 use crate::error::HttpError;
+use crate::line::Line;
 use crate::query::Query;
 use crate::record_headers;
 use crate::upstream::Upstream;
-use crate::write::Line;
 use bytes::Bytes;
 use http::HeaderMap;
 use thalweg_core::ErrorCode;

@@ -46,6 +46,11 @@ impl Query {
         self.given.extract_if(.., |(given, _)| given == name).map(|(_, value)| value).collect()
     }
 
+    /// Removes a parameter without reading it.
+    pub(crate) fn ignore(&mut self, name: &str) {
+        self.given.retain(|(given, _)| given != name);
+    }
+
     /// The value of a parameter.
     pub(crate) fn bytes(&mut self, name: &'static str) -> Result<Option<Bytes>, HttpError> {
         match &self.all(name)[..] {

@@ -176,11 +176,8 @@ pub(crate) async fn settle(
         let error = ApiError::from_proto(one.error.as_ref()?);
         Some(json!({"receipt": receipts.get(one.index as usize), "code": error.code.as_str(), "message": error.message}))
     }));
-    let status = if failed.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
-    Ok(json_response(
-        status,
-        &json!({"settled": receipts.len().saturating_sub(failed.len()), "failed": failed}),
-    ))
+    let answer = json!({"settled": receipts.len().saturating_sub(failed.len()), "failed": failed});
+    Ok(crate::items_response(&answer, failures.iter().find_map(|one| one.error.as_ref())))
 }
 
 /// Serves `GET /queues/ID`. The fields have the names that `thalweg queue describe -o json` gives them.

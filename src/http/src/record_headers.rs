@@ -1,7 +1,9 @@
 //! The headers of a request that become headers of its records. Credentials and cookies never do.
 
+use crate::cloud_events;
 use crate::credential;
 use crate::error::HttpError;
+use crate::input::media_type;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
@@ -22,11 +24,6 @@ const OF_TRANSPORT: [&str; 3] = ["content-encoding", "content-length", "transfer
 /// A shorter credential can be in any header by chance.
 const MIN_SECRET_BYTES: usize = 8;
 
-/// Whether the request is a CloudEvent in binary mode.
-pub(crate) fn is_cloud_event(request: &HeaderMap) -> bool {
-    request.contains_key("ce-specversion")
-}
-
 /// The headers that `chosen` names, and the attributes of a CloudEvent. A name that ends with `*` stands for all that
 /// begin with it.
 pub(crate) fn of_request(request: &HeaderMap, chosen: &[Bytes]) -> Result<Vec<Header>, HttpError> {
@@ -42,10 +39,8 @@ pub(crate) fn of_request(request: &HeaderMap, chosen: &[Bytes]) -> Result<Vec<He
                 .map_or(*one == name, |start| name.starts_with(start) && !OF_TRANSPORT.contains(&name))
         })
     };
-    let is_event = is_cloud_event(request);
-    let is_structured = request
-        .get(CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/cloudevents+"));
+    let is_event = cloud_events::is_binary(request);
+    let is_structured = media_type(request).starts_with(cloud_events::TYPE_PREFIX);
     let mut credentials = credential::of_request(request);
     credentials.extend(request.get_all(AUTHORIZATION).iter().cloned());
     let mut headers = Vec::new();
@@ -107,11 +102,13 @@ fn is_secret(name: &str) -> bool {
     has(&SECRET_NAMES) || (has(&SUSPECT_NAMES) && !has(&HARMLESS_NAMES))
 }
 
-/// Whether a header repeats the token of the request's `credential`.
+/// Whether a header repeats the token of the request's `credential`, also in a URL.
 fn has_token(value: &HeaderValue, credential: &HeaderValue) -> bool {
     let token = credential.as_bytes().rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    let texts =
+        [String::from_utf8_lossy(value.as_bytes()), percent_decode(value.as_bytes()).decode_utf8_lossy()];
     token.len() >= MIN_SECRET_BYTES
-        && String::from_utf8_lossy(value.as_bytes()).contains(&*String::from_utf8_lossy(token))
+        && texts.iter().any(|text| text.contains(&*String::from_utf8_lossy(token)))
 }
 
 /// Removes the quotes and the percent signs with which HTTP carries an attribute.

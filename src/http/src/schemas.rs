@@ -1,9 +1,9 @@
 //! Decodes the records of a read, and encodes those of a write.
 
 use crate::error::HttpError;
+use crate::line::Line;
 use crate::query::Query;
 use crate::upstream::Upstream;
-use crate::write::Line;
 use bytes::Bytes;
 use thalweg_proto::schema_calls::{JsonText, TextEncoder, decode_with_times};
 use thalweg_proto::v1;

@@ -2,9 +2,9 @@
 
 use crate::body::as_utf8;
 use crate::error::HttpError;
-use crate::json_response;
 use crate::query::Query;
 use crate::upstream::Upstream;
+use crate::{json_response, response_with_warnings};
 use http::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -74,10 +74,10 @@ pub(crate) async fn create(
     // The error of the only topic is that of the call.
     let created = AdminServiceClient::new(upstream).create_topics(request).await?.into_inner().results.pop();
     let created = created.unwrap_or_default();
-    Ok(json_response(
-        StatusCode::CREATED,
-        &topic_json(name, created.partition_count, created.replication_factor),
-    ))
+    let topic = topic_json(name, created.partition_count, created.replication_factor);
+    let mut response = response_with_warnings(topic, &created.warnings);
+    *response.status_mut() = StatusCode::CREATED;
+    Ok(response)
 }
 
 /// Serves `GET /topics/NAME`. What is not known of a partition is null.
@@ -102,12 +102,13 @@ pub(crate) async fn describe(
             "first_offset": end.and_then(|end| end.log_start_offset),
             "next_offset": end.map(|end| end.offset),
             "bytes": end.and_then(|end| end.log_bytes),
+            "total_bytes": end.and_then(|end| end.total_bytes),
         })
     };
     let mut described = topic_json(name, topic.partitions.len() as i32, topic.replication_factor);
     described["configs"] = json!(topic.configs);
     described["partition_states"] = topic.partitions.iter().map(state).collect();
-    Ok(json_response(StatusCode::OK, &described))
+    Ok(response_with_warnings(described, &topic.warnings))
 }
 
 /// The ends of the partitions whose leaders answer.

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
-use thalweg_runtime::server::Calls;
+use thalweg_runtime::server::{Calls, ObservedCall};
 use tonic::body::Body;
 use tower::Service;
 
@@ -53,6 +53,11 @@ impl Upstream {
             connection: head.extensions.clone(),
             admission: Admission::default(),
         }
+    }
+
+    /// Whom to tell of a failure after the head of the response.
+    pub(crate) fn observer(&self) -> Option<Arc<dyn ObservedCall>> {
+        self.connection.get().cloned()
     }
 }
 

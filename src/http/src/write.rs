@@ -1,8 +1,10 @@
 //! Writes a body as one record, or its parts as many.
 
 use crate::body::{Bodies, SMALL_BYTES, in_background};
+use crate::cloud_events;
 use crate::error::HttpError;
 use crate::input::Input;
+use crate::line::{self, Line};
 use crate::message_ids::{self, RequestId};
 use crate::query::Query;
 use crate::record_headers::{self, TRACE_HEADERS};
@@ -11,13 +13,12 @@ use crate::schemas::Encoding;
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::Timestamp;
+use thalweg_core::ErrorCode;
 use thalweg_core::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER};
 use thalweg_core::partitioner::partition_for_key;
 use thalweg_core::units::bare_number_warning;
@@ -34,14 +35,6 @@ const MAX_HEADERS: usize = 500_000;
 const MAX_ADDED_BYTES: usize = 16 << 20;
 /// How many partitions that the lines name are written at the same time.
 const CALLS_AT_ONCE: usize = 16;
-/// The content types of JSON lines.
-const JSON_LINES: [&str; 5] = [
-    "application/x-ndjson",
-    "application/ndjson",
-    "application/jsonl",
-    "application/jsonlines",
-    "application/x-jsonlines",
-];
 
 /// The record headers of a delay, each with the parameter that does the same.
 const DELAY_PARAMETERS: [(&str, &str); 3] =
@@ -51,8 +44,6 @@ const DELAY_PARAMETERS: [(&str, &str); 3] =
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
     input: Input,
-    /// Whether only the content type says that the body has JSON lines. If they are an export, `input` does not count.
-    may_be_export: bool,
     /// For the records without a key of their own.
     key: Option<Bytes>,
     /// For all records.
@@ -70,24 +61,10 @@ pub(crate) struct Options {
     header_warnings: Vec<String>,
 }
 
-/// A record, with what else its line says.
-#[derive(Default)]
-pub(crate) struct Line {
-    pub(crate) record: v1::Record,
-    pub(crate) partition: Option<i32>,
-    /// What the key and the value were decoded from. Few lines have that.
-    pub(crate) origins: [Option<Box<v1::DataOrigin>>; 2],
-}
-
 impl Options {
     pub(crate) fn parse(mut query: Query, request: &HeaderMap) -> Result<Options, HttpError> {
-        let kind = request
-            .get(CONTENT_TYPE)
-            .and_then(|kind| kind.to_str().ok()?.split(';').next())
-            .unwrap_or_default();
-        let has_lines = JSON_LINES.iter().any(|known| known.eq_ignore_ascii_case(kind.trim()));
-        let has_values = has_lines && !record_headers::is_cloud_event(request);
         let input = query.with("input", "body, lines, json, values or array", Input::named)?;
+        let input = Input::of_request(input, request);
         let header = |text: &Bytes| {
             let colon = text.iter().position(|byte| *byte == b':')?;
             Some(v1::Header::new(&text[..colon], Some(text.slice(colon + 1..))))
@@ -96,12 +73,16 @@ impl Options {
         let mut headers =
             headers.ok_or_else(|| HttpError::invalid("a header has no name", "write header=NAME:VALUE"))?;
         headers.extend(record_headers::of_request(request, &query.all("copy_header"))?);
+        if input == Input::Events {
+            cloud_events::set_type_of_one_event(&mut headers);
+        }
+        let mut header_warnings = unused_delay_headers(request, &headers);
+        header_warnings.extend(cloud_events::dropped_attributes(request, &headers));
         let encoding = Encoding::parse(&mut query)?;
         let options = Options {
-            input: input.unwrap_or(if has_values { Input::Values } else { Input::Body }),
-            may_be_export: has_lines && input.is_none(),
+            input,
             key: query.bytes("key")?,
-            header_warnings: unused_delay_headers(request, &headers),
+            header_warnings,
             headers,
             trace_context: record_headers::trace_context(request),
             partition: query.number("partition")?,
@@ -116,8 +97,8 @@ impl Options {
     }
 
     /// One sentence for each parameter that has no effect, or likely not the intended one. `places` has the
-    /// results of the records.
-    fn warnings(&self, input: Input, places: &[Value]) -> Vec<String> {
+    /// results of the records, and `names_partitions` says whether any line has a partition.
+    fn warnings(&self, names_partitions: bool, places: &[Value]) -> Vec<String> {
         let delays = self.headers.iter().filter(|header| header.key == AFTER_HEADER);
         let texts = delays.filter_map(|header| str::from_utf8(header.value.as_deref()?).ok());
         let mut warnings = Vec::from_iter(texts.filter_map(|text| bare_number_warning(AFTER_HEADER, text)));
@@ -136,25 +117,16 @@ impl Options {
         warnings.extend_from_slice(&self.header_warnings);
         if self.keeps_partitions && self.partition.is_some() {
             warnings.push("keep_partitions has no effect with partition".to_owned());
-        } else if self.keeps_partitions && input != Input::Json {
+        } else if self.keeps_partitions && self.input != Input::Json && !names_partitions {
             warnings.push("keep_partitions has no effect without input=json".to_owned());
         }
         warnings
     }
 
-    /// The form of the body, and the number of its records. It needs no memory for them.
-    fn count(&self, body: &[u8]) -> Result<(Input, usize), HttpError> {
-        // JSON for a schema may have the fields of a record by chance.
-        let is_export = || {
-            if self.encoding.parts()[1] {
-                Input::begins_with_whole_record(body)
-            } else {
-                Input::is_export(body)
-            }
-        };
-        let input = if self.may_be_export && is_export() { Input::Json } else { self.input };
+    /// The number of records in a body. It needs no memory for them.
+    fn count(&self, body: &[u8]) -> Result<usize, HttpError> {
         let mut count = 0;
-        input.split(body, |_| {
+        self.input.split(body, |_, _| {
             count += 1;
             Ok(())
         })?;
@@ -164,39 +136,32 @@ impl Options {
         let most = MAX_RECORDS.min(MAX_ADDED_BYTES / (added + self.key.as_ref().map_or(0, Bytes::len) + 1));
         match count {
             // A sender's empty batch.
-            0 if input == Input::Array => Ok((input, 0)),
+            0 if matches!(self.input, Input::Array | Input::Events) => Ok(0),
             0 => Err(HttpError::invalid(
                 "the body has no line",
                 "with curl, send a file with --data-binary @FILE",
             )),
             _ if count > most => Err(too_many(format!("{most} records"))),
-            _ => Ok((input, count)),
+            _ => Ok(count),
         }
     }
 
     /// The records of a body. An error in any of them refuses all.
     pub(crate) fn records(&self, body: &Bytes) -> Result<Vec<Line>, HttpError> {
-        self.records_of(self.count(body)?.0, body)
+        self.count(body)?;
+        self.lines(body)
     }
 
-    /// Parses these `bytes` of the body.
-    fn line(&self, input: Input, body: &Bytes, bytes: &[u8]) -> Result<Line, String> {
-        let value = match (input, self.encoding.parts()) {
-            (Input::Json, is_encoded) => return exported(bytes, is_encoded),
-            (Input::Lines, [_, true]) => bytes.strip_suffix(b"\r").unwrap_or(bytes),
-            _ => bytes,
-        };
-        let record = v1::Record { value: Some(body.slice_ref(value)), ..Default::default() };
-        Ok(Line { record, ..Line::default() })
-    }
-
-    fn records_of(&self, input: Input, body: &Bytes) -> Result<Vec<Line>, HttpError> {
-        let (mut records, mut headers) = (Vec::new(), 0);
-        input.split(body, |bytes| {
+    /// The records of a body that has been counted.
+    fn lines(&self, body: &Bytes) -> Result<Vec<Line>, HttpError> {
+        let mut records = Vec::new();
+        let mut headers = 0;
+        self.input.split(body, |number, bytes| {
             if headers > MAX_HEADERS {
                 return Ok(());
             }
-            let mut line = self.line(input, body, bytes)?;
+            let mut line = Line::parse(self.input, body.slice_ref(bytes), self.encoding.parts())?;
+            line.number = number;
             let record = &mut line.record;
             headers += record.headers.len();
             record.key = record.key.take().or_else(|| self.key.clone());
@@ -227,31 +192,6 @@ fn too_many(limit: String) -> HttpError {
     HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send fewer at once")
 }
 
-fn exported(line: &[u8], is_encoded: [bool; 2]) -> Result<Line, String> {
-    let exported = thalweg_json::parse(line)?;
-    for (part, (name, parameter)) in [("key", "encode_key"), ("value", "encode")].into_iter().enumerate() {
-        if exported.origins[part].is_some() && !is_encoded[part] {
-            return Err(format!("its {name} is decoded, so it needs {parameter}"));
-        }
-        if exported.has_problem[part] && is_encoded[part] {
-            return Err(format!("its {name} has not decoded, so it cannot be encoded again"));
-        }
-    }
-    let record = v1::Record {
-        key: exported.key.map(Bytes::from),
-        value: exported.value.map(Bytes::from),
-        headers: exported
-            .headers
-            .into_iter()
-            .map(|(key, value)| v1::Header::new(&key, value.map(Bytes::from)))
-            .collect(),
-        timestamp_ms: exported.timestamp.map(Timestamp::as_millis),
-        ..Default::default()
-    };
-    let origins = exported.origins.map(|origin| origin.map(Box::new));
-    Ok(Line { record, partition: exported.partition, origins })
-}
-
 /// Parses a body, on another thread if it is large.
 async fn parsed<T: Send + 'static>(
     options: &Arc<Options>,
@@ -275,15 +215,18 @@ pub(crate) async fn write(
     body: &mut Body,
 ) -> Result<Response<Body>, HttpError> {
     let (options, body) = (&Arc::new(options), bodies.read(upstream.clone(), head, body).await?);
-    let (input, count) = parsed(options, &body.bytes, |options, body| options.count(body)).await?;
+    let count = parsed(options, &body.bytes, |options, body| options.count(body)).await?;
     if count == 0 {
         // The sender must still learn of a wrong topic or credential.
         partition_count(upstream.clone(), topic).await?;
     }
     let _room = bodies.room_for_records(upstream.clone(), count).await?;
-    let mut records =
-        parsed(options, &body.bytes, move |options, body| options.records_of(input, body)).await?;
-    options.encoding.apply(upstream.clone(), topic, &mut records).await?;
+    let mut records = parsed(options, &body.bytes, Options::lines).await?;
+    let line_warning = line::warning(&records);
+    let names_partitions = records.iter().any(|line| line.partition.is_some());
+    if let Err(error) = options.encoding.apply(upstream.clone(), topic, &mut records).await {
+        return Err(with_line(error, options, &records, &[]));
+    }
     if let Some(id) = &options.id {
         // The broker finds the partition of a single record by its id.
         let must_choose = options.partition.is_none() && options.expected_offset.is_none() && count > 1;
@@ -303,32 +246,60 @@ pub(crate) async fn write(
             .unwrap_or_default();
         is_key_ignored |= without_key;
         let failed = answer.results.iter().filter_map(|result| result.error.as_ref());
-        errors.extend(failed.map(|error| HttpError::from(ApiError::from_proto(error))));
+        errors.extend(failed.map(|error| {
+            HttpError::from(ApiError::from_proto(error)).renumbered(|at| indexes.get(at).copied())
+        }));
         let mut ids = answer.delay_ids.into_iter();
         for (index, place) in indexes.into_iter().zip(answer.positions) {
-            places[index] = match ids.next().filter(|id| !id.is_empty()) {
-                Some(id) if place.repeat => {
-                    json!({"partition": place.partition, "delay_id": id, "repeat": true})
-                }
-                Some(id) => json!({"partition": place.partition, "delay_id": id}),
-                None if place.repeat => {
-                    json!({"partition": place.partition, "offset": place.offset, "repeat": true})
-                }
-                None if place.offset >= 0 => json!({"partition": place.partition, "offset": place.offset}),
-                None => Value::Null,
-            };
+            places[index] = place_json(&place, ids.next());
         }
     }
     let written = places.iter().filter(|place| !place.is_null()).count();
     let Some(error) = errors.first() else {
-        let mut warnings = options.warnings(input, &places);
+        let mut warnings = options.warnings(names_partitions, &places);
+        warnings.extend(line_warning);
         warnings.extend(is_key_ignored.then(|| message_ids::KEY_IGNORED.to_owned()));
         return Ok(response_with_warnings(json!({"written": written, "records": places}), &warnings));
     };
     // Many records of one partition become several batches, and the first ones may be written before an error.
     let maybe_written = errors.iter().any(HttpError::maybe_written);
+    // Parsing the body again after a failure is cheaper than keeping a copy of all records.
+    let lines = parsed(options, &body.bytes, Options::lines).await.unwrap_or_default();
+    let error = with_line(error.clone(), options, &lines, &places);
     let answer = json!({"error": error.to_json(), "maybe_written": maybe_written, "written": written, "records": places});
     Ok(error.respond_with(&answer))
+}
+
+/// The result of one record. Null if it is not acknowledged.
+fn place_json(place: &v1::RecordPosition, delay_id: Option<String>) -> Value {
+    let mut json = match delay_id {
+        Some(id) if !id.is_empty() => json!({"partition": place.partition, "delay_id": id}),
+        _ if place.repeat || place.offset >= 0 => {
+            json!({"partition": place.partition, "offset": place.offset})
+        }
+        _ => return Value::Null,
+    };
+    if place.repeat {
+        json["repeat"] = json!(true);
+    }
+    json
+}
+
+/// Names the line that has caused an error, if a single line has. `places` has the results of the records.
+fn with_line(error: HttpError, options: &Options, lines: &[Line], places: &[Value]) -> HttpError {
+    let cause = &error.error;
+    let is_one_batch = options.expected_offset.is_some() && lines.len() > 1;
+    let unacknowledged = lines.iter().zip(places).filter(|(_, place)| place.is_null()).map(|(line, _)| line);
+    let line = match cause.record() {
+        _ if options.input == Input::Body || cause.is_after_written() => None,
+        Some((index, _)) => lines.get(index),
+        None if is_one_batch && cause.code == ErrorCode::MessageTooLarge => None,
+        None => line::cause_of(cause, unacknowledged),
+    };
+    match line {
+        Some(line) => error.in_line(line.number),
+        None => error,
+    }
 }
 
 /// Sorts the records, each with its index, by the partition that they must go to. `None`: the broker chooses.
@@ -349,7 +320,9 @@ async fn by_partition(
         count = partition_count(upstream, topic).await?;
     }
     let mut sorted: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (index, Line { record, partition: named, .. }) in records.into_iter().enumerate() {
+    for (index, Line { record, partition: named, needs_partition, number, .. }) in
+        records.into_iter().enumerate()
+    {
         let keeps =
             |named: &i32| options.keeps_partitions || (record.key.is_none() && (*named as usize) < count);
         // A conditional write must name its partition.
@@ -358,7 +331,12 @@ async fn by_partition(
             (Some(key), count @ 2..) if is_conditional => Some(partition_for_key(key, count).get()),
             _ => None,
         };
-        sorted.entry(options.partition.or(named.filter(keeps)).or(chosen)).or_default().push((index, record));
+        let partition = options.partition.or(named.filter(keeps)).or(chosen);
+        if needs_partition && partition != named {
+            let remedy = "use keep_partitions to write to that partition, input=json to ignore it, or input=values to store the line as it is";
+            return Err(HttpError::invalid("its field partition would be ignored", remedy).in_line(number));
+        }
+        sorted.entry(partition).or_default().push((index, record));
     }
     if is_conditional && (sorted.len() != 1 || sorted.contains_key(&None)) {
         let message = "a conditional write needs at least one record, and all must go to one partition";
@@ -367,7 +345,7 @@ async fn by_partition(
     Ok(sorted)
 }
 
-async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpError> {
+pub(crate) async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpError> {
     let request = v1::DescribeTopicsRequest { names: vec![topic.to_owned()] };
     let described =
         AdminServiceClient::new(upstream).describe_topics(request).await?.into_inner().results.pop();
@@ -432,20 +410,6 @@ mod tests {
     }
 
     #[test]
-    fn json_lines_are_a_senders_own_only_if_none_is_a_record() {
-        for own in [
-            r#"{"log":"a"} {"value":"1","unit":"s"}"#,
-            r#"{"key":"cpu","value":0.5,"timestamp":1}"#,
-            r#"{"error":"x"}"#,
-        ] {
-            assert!(!Input::is_export(own.as_bytes()), "{own}");
-        }
-        for export in [r#"{"log":"a"} {"value":"a"}"#, r#"{"value":{"id":1}}"#, r#"{"error":{"code":"X"}}"#] {
-            assert!(Input::is_export(export.as_bytes()), "{export}");
-        }
-    }
-
-    #[test]
     fn an_error_names_its_cause() {
         for (query, body, named) in [
             ("input=json", &b"{\"value\":\"a\"}\n{\"id\":1}"[..], "line 2"),
@@ -453,6 +417,9 @@ mod tests {
             ("input=json", b"\n", "no line"),
             ("input=values", b"1\n{", "line 2"),
             ("input=values", b"\"\xe4\"", "UTF-8"),
+            ("input=values", b"1\n\n{\"a\":1\n{}", "line 3: "),
+            ("input=values", b"1\n\"\xe4\"", "line 2: "),
+            ("input=json", b"[{\"value\":1},\n2]", "line 2: "),
             ("input=array", b"{}", "array"),
             ("copy_header=a,Cookie", b"", "credential"),
             ("input=lines", &[b'\n'; MAX_RECORDS + 1], "at most 100000"),

@@ -5,13 +5,15 @@ mod dead;
 pub mod number;
 mod parse;
 mod print;
+mod shape;
 pub mod split;
 pub mod time;
 pub mod walk;
 
 pub use dead::{dead_range_json, dead_record_json, redrive_json, retry_json};
-pub use parse::{Exported, is_export, is_record, parse};
+pub use parse::{Exported, is_export, parse};
 pub use print::{
     BETWEEN_MESSAGES, ambiguity_in, bytes_json, decoded_line, delayed_json, delays_json, fields_json,
     record_json,
 };
+pub use shape::Shape;

@@ -32,18 +32,21 @@ pub struct Exported {
     pub origins: [Option<DataOrigin>; 2],
     /// Whether the decoding of the key and of the value has failed. They are then bytes, and must not be encoded.
     pub has_problem: [bool; 2],
+    /// Whether the line has all fields, as they are printed.
+    pub is_complete: bool,
+    /// The name of an ignored field that may be the sender's own data, because the line has no position in a log.
+    pub ignored_field: Option<&'static str>,
 }
 
 /// Returns whether a line is certainly an exported record: it has all fields, as they are printed, and no others.
 pub fn is_export(line: &[u8]) -> bool {
     // Fast path: most lines are no JSON objects.
-    if !line.trim_ascii_start().starts_with(b"{") {
-        return false;
-    }
-    let Ok((
-        [Some(_), Some(key), Some(offset), Some(partition), Some(timestamp), Some(topic), Some(value)],
-        decodings,
-    )) = fields(line)
+    line.trim_ascii_start().starts_with(b"{") && parse(line).is_ok_and(|record| record.is_complete)
+}
+
+fn is_complete((found, decodings): &Fields<'_>) -> bool {
+    let [Some(_), Some(key), Some(offset), Some(partition), Some(timestamp), Some(topic), Some(value)] =
+        *found
     else {
         return false;
     };
@@ -54,18 +57,18 @@ pub fn is_export(line: &[u8]) -> bool {
             .into_iter()
             .zip(decodings)
             .all(|(json, decoding)| decoding.is_decoded() || are_bytes(json))
-        && parse(line).is_ok()
-}
-
-/// Returns whether a line is meant as a record: it has `value`, and no unknown field. A number or a Boolean as the value
-/// is more likely a measurement.
-pub fn is_record(line: &[u8]) -> bool {
-    matches!(fields(line), Ok(([.., Some(value)], [_, decoding])) if decoding.is_decoded() || value.starts_with(['"', '{', '[', 'n']))
 }
 
 /// Parses a line. Only `value` is required.
 pub fn parse(line: &[u8]) -> Result<Exported, String> {
-    let ([headers, key, _, partition, timestamp, _, value], decodings) = fields(line)?;
+    let fields = fields(line)?;
+    let is_complete = is_complete(&fields);
+    let ([headers, key, offset, partition, timestamp, topic, value], decodings) = fields;
+    let ignored_field = match (topic, partition, offset) {
+        (_, Some(_), Some(_)) | (None, _, None) => None,
+        (Some(_), ..) => Some("topic"),
+        (None, None, Some(_)) => Some("offset"),
+    };
     let is_decoded = decodings.each_ref().map(Decoding::is_decoded);
     let value = value.ok_or("\"value\" is missing; write null for a record without a value")?;
     let [headers, partition, timestamp] =
@@ -90,6 +93,8 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
         key: data("key", key.unwrap_or("null"), is_decoded[0])?,
         value: data("value", value, is_decoded[1])?,
         headers,
+        is_complete,
+        ignored_field,
         has_problem: decodings.each_ref().map(|decoding| decoding.has_problem),
         origins: decodings.map(|decoding| decoding.is_decoded().then_some(decoding.origin)),
         timestamp: timestamp.transpose()?.filter(|timestamp| *timestamp != Timestamp::NONE),
@@ -99,7 +104,7 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
 /// The JSON of each of the [`FIELDS`], and how the key and the value were decoded.
 type Fields<'a> = ([Option<&'a str>; FIELDS.len()], [Decoding; 2]);
 
-fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
+pub(crate) fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
     let line = str::from_utf8(line).or(Err("it is not UTF-8"))?;
     let mut found = [None; FIELDS.len()];
     let mut of_key = Decoding::default();
@@ -109,8 +114,10 @@ fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
         Some(("value", suffix)) => of_value.set(name, suffix, json),
         _ => {
             let at = FIELDS.iter().position(|known| *known == name).ok_or_else(|| unknown_field(name))?;
-            found[at] = Some(json);
-            Ok(())
+            match found[at].replace(json) {
+                Some(_) => Err(format!("the field \"{name}\" is repeated")),
+                None => Ok(()),
+            }
         }
     })?;
     Ok((found, [of_key, of_value]))
@@ -122,8 +129,10 @@ fn unknown_field(name: &str) -> String {
 
 /// The fields that [`decoded_line`](crate::decoded_line) adds for a key or a value.
 #[derive(Default)]
-struct Decoding {
+pub(crate) struct Decoding {
     origin: DataOrigin,
+    /// Whether the line has any of these fields.
+    pub(crate) is_present: bool,
     has_problem: bool,
 }
 
@@ -131,6 +140,7 @@ impl Decoding {
     /// Reads the field `name`, which has `suffix` after `key_` or `value_`.
     fn set(&mut self, name: &str, suffix: &str, json: &str) -> Result<(), String> {
         let wrong = |error: serde_json::Error| format!("\"{name}\" is not valid: {error}");
+        self.is_present = true;
         match suffix {
             "schema_id" => self.origin.schema_id = serde_json::from_str(json).map_err(wrong)?,
             "schema_guid" => self.origin.schema_guid = serde_json::from_str(json).map_err(wrong)?,

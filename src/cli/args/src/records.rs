@@ -52,7 +52,7 @@ pub struct CopyArgs {
 
 Only the final \\n of a line is removed; all other bytes are kept. A key does not get the byte-order mark or
 the \\r at the end of a line that a file from Windows has. If the first line of a file is a record as
-`consume -o json` prints it, all lines are read as such records. Use --input to set the format yourself.")]
+`consume -o json` prints it, all lines must be such records. Use --input to set the format yourself.")]
 pub struct ProduceArgs {
     /// Name of the topic
     pub topic: String,

@@ -109,6 +109,7 @@ async fn prepare_target(
     };
     let admin = target.admin();
     let to = change(&admin, admin.create_topic(topic), |error| refused(error, Some(&args.to))).await?;
+    to.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     Ok((from, to))
 }
 

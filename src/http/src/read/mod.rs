@@ -7,7 +7,6 @@ mod position;
 pub(crate) use options::Options;
 
 use crate::body::in_background;
-use crate::credential::bearer;
 use crate::error::HttpError;
 use crate::query::Query;
 use crate::schemas::Decoding;
@@ -23,21 +22,21 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_filter::{Filter, Verdict};
-use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::server::ObservedCall;
 use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::{Status, Streaming};
 
 /// Serves `GET /topics/NAME/records`. An error after the first record is the last line or event.
 pub(crate) async fn read(
-    mut upstream: Upstream,
+    upstream: Upstream,
     topic: &str,
     query: Query,
     headers: &HeaderMap,
 ) -> Result<Response<Body>, HttpError> {
     let options = Options::parse(topic, query, headers)?;
-    upstream.credentials.extend(options.token.as_deref().and_then(bearer));
     let (format, has_ended) = (options.format, options.has_ended);
     // A topic that was read before may be created again.
     let was_read = options.request.position.as_ref().is_some_and(|position| !position.topic_id.is_empty());
@@ -58,7 +57,10 @@ pub(crate) async fn read(
             Body::new(StreamBody::new(texts.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))))))
         }
         // `EventSource` would give up for ever after another status than 200.
-        Err(error) if format == Format::Events && may_pass(&error) => Body::new(format.failure(&error)),
+        Err(error) if format == Format::Events && may_pass(&error) => {
+            response.extensions_mut().insert(ApiError::clone(&error.error));
+            Body::new(format.failure(&error))
+        }
         Err(error) => return Err(error),
     };
     Ok(response)
@@ -74,6 +76,7 @@ struct Reading {
     decoder: Option<(Decoding, Upstream)>,
     records_left: u64,
     heartbeat: Option<Duration>,
+    observer: Option<Arc<dyn ObservedCall>>,
 }
 
 impl Reading {
@@ -83,6 +86,7 @@ impl Reading {
         let decoder = decoding.map(|decoding| (decoding, upstream.clone()));
         let (topic, until_end) = (request.topic.clone(), request.until_end);
         let has_position = request.report_position;
+        let observer = upstream.observer();
         let mut client = ConsumerServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
         let mut messages = client.tail(request).await?.into_inner();
         let start =
@@ -102,6 +106,7 @@ impl Reading {
             decoder,
             records_left: max_records,
             heartbeat,
+            observer,
         };
         if let Some(first) = first {
             text += &reading.text_of(first.transpose()?.map(Ok)).await;
@@ -146,6 +151,9 @@ impl Reading {
             }
             Err(error) => {
                 self.messages = None;
+                if let Some(observer) = &self.observer {
+                    observer.stream_failed(&error.error.to_status());
+                }
                 self.output.format.failure(&error)
             }
         }

@@ -5,7 +5,6 @@ use super::position;
 use crate::error::HttpError;
 use crate::query::{Query, parse_time};
 use crate::schemas::Decoding;
-use bytes::Bytes;
 use http::HeaderMap;
 use http::header::ACCEPT;
 use std::time::Duration;
@@ -24,8 +23,6 @@ pub(crate) struct Options {
     pub(super) decoding: Option<Decoding>,
     pub(super) max_records: u64,
     pub(super) heartbeat: Option<Duration>,
-    /// The token in the URL. `EventSource` cannot send headers.
-    pub(super) token: Option<Bytes>,
     /// Whether `EventSource` connects again after the end of its stream.
     pub(super) has_ended: bool,
 }
@@ -79,7 +76,6 @@ impl Options {
             decoding: Decoding::parse(&mut query)?,
             max_records: query.with("max_records", "a whole number from 1 on", positive)?.unwrap_or(u64::MAX),
             heartbeat: heartbeat.map(|seconds| Duration::from_secs(seconds.into())),
-            token: query.bytes("access_token")?,
             has_ended: last_id.is_some_and(|id| id == END_ID),
         };
         query.finish().map(|()| options)

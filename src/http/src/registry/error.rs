@@ -15,11 +15,13 @@ pub(crate) struct RegistryError {
     /// Confluent's error code, such as 404 or 40401.
     pub(super) code: u16,
     pub(super) message: String,
+    /// The code for metrics and the log.
+    pub(super) cause: E,
 }
 
 impl RegistryError {
     pub(super) fn new(code: u16, message: impl Into<String>) -> RegistryError {
-        RegistryError { code, message: message.into() }
+        RegistryError { code, message: message.into(), cause: E::InvalidRequest }
     }
 
     pub(crate) fn into_response(self) -> Response<Body> {
@@ -30,13 +32,14 @@ impl RegistryError {
         if response.status() == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
+        response.extensions_mut().insert(ApiError::new(self.cause, self.message));
         response
     }
 }
 
 impl From<HttpError> for RegistryError {
     fn from(error: HttpError) -> RegistryError {
-        RegistryError::new(error.status.as_u16(), error.with_remedy())
+        RegistryError { code: error.status.as_u16(), message: error.with_remedy(), cause: error.error.code }
     }
 }
 
@@ -62,6 +65,6 @@ impl From<Status> for RegistryError {
             (E::CoordinatorNotAvailable | E::ControllerNotAvailable, _) => 50004,
             _ => return HttpError::from(status).into(),
         };
-        RegistryError::new(code, error.message)
+        RegistryError { code, message: error.message, cause: error.code }
     }
 }

@@ -66,7 +66,7 @@ pub(super) async fn check(
         imports: Vec::new(),
     };
     let checked = match call.service.check_schema(request).await.map_err(RegistryError::from) {
-        Err(RegistryError { code: 42201, message }) if is_verbose => {
+        Err(RegistryError { code: 42201, message, .. }) if is_verbose => {
             v1::CheckSchemaResponse { problems: vec![message], warnings: Vec::new() }
         }
         checked => checked?.into_inner(),
@@ -186,8 +186,8 @@ pub(super) async fn delete(
     }
     let request = v1::DeleteSchemaVersionsRequest { subject: subject.to_owned(), version, permanent };
     match call.service.delete_schema_versions(request).await.map_err(RegistryError::from) {
-        Err(RegistryError { code: 40405, message }) if version.is_some() => {
-            Err(RegistryError::new(40407, message))
+        Err(error @ RegistryError { code: 40405, .. }) if version.is_some() => {
+            Err(RegistryError { code: 40407, ..error })
         }
         deleted => Ok(deleted?.into_inner().versions),
     }

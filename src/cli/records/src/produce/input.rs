@@ -21,6 +21,8 @@ use tokio::sync::mpsc;
 
 /// Maximum number of bytes that JSON adds to an exported record.
 const JSON_OVERHEAD: usize = 4096;
+/// The start of each line of `consume -o json`. Checking it saves parsing every plain line.
+const EXPORT_START: &[u8] = br#"{"partition":"#;
 
 /// The records of the input, one after the other.
 pub struct Input<'a> {
@@ -213,7 +215,10 @@ impl<'a> Input<'a> {
             format if (is_json || format == InputFormat::Json) && line.trim_ascii().is_empty() => {
                 return Ok(None);
             }
-            InputFormat::Lines => None,
+            InputFormat::Lines => {
+                self.parser.warn_if_exported(&line);
+                None
+            }
             InputFormat::Array => {
                 self.parser.check_json(&line)?;
                 None
@@ -288,6 +293,10 @@ impl InputRecord {
 struct LineParser {
     /// `None` until the first line decides.
     format: Option<InputFormat>,
+    /// Whether the arguments leave the format open.
+    is_format_guessed: bool,
+    /// Whether a line of this file has caused a warning.
+    has_warned: bool,
     max_request_size: usize,
     /// Whether a plain line begins with a key.
     has_keys: bool,
@@ -305,6 +314,8 @@ impl LineParser {
         let place = LineLocation { file: file.into(), line: 0 };
         LineParser {
             format: args.input.or(lines),
+            is_format_guessed: args.input.or(lines).is_none(),
+            has_warned: false,
             max_request_size: args.max_request_size,
             has_keys,
             keeps_partitions: args.keep_partitions,
@@ -366,14 +377,45 @@ impl LineParser {
         CliError::failed(format_args!("{}: {why}", self.place))
     }
 
-    fn exported(&self, line: &[u8]) -> Result<Exported, CliError> {
-        thalweg_json::parse(line).map_err(|why| {
+    /// Parses a record. If the format is a guess, a line that would be a plain value at the start of a file is
+    /// an error.
+    fn exported(&mut self, line: &[u8]) -> Result<Exported, CliError> {
+        let exported = thalweg_json::parse(line).map_err(|why| {
             CliError::failed(format_args!(
                 "{} is not a record as `thalweg consume -o json` prints it: {why}",
                 self.place
             ))
             .with_hint("--input lines sends each line as it is")
-        })
+        })?;
+        if self.is_format_guessed && !exported.is_complete {
+            let error = CliError::failed(format_args!(
+                "{} is not a complete record, unlike the first line",
+                self.place
+            ));
+            return Err(error
+                .with_hint("--input json reads each line as a record, and --input lines sends it as it is"));
+        }
+        if let Some(field) = exported.ignored_field {
+            self.warn_once(format_args!(
+                "loses its field \"{field}\"; --input lines sends each line as it is"
+            ));
+        }
+        Ok(exported)
+    }
+
+    /// Warns about an exported record in a file that was taken for plain lines.
+    fn warn_if_exported(&mut self, line: &[u8]) {
+        if self.is_format_guessed && !self.has_warned && line.starts_with(EXPORT_START) && is_export(line) {
+            self.warn_once(
+                "is an exported record, but is sent as a plain value like the first line; set --input",
+            );
+        }
+    }
+
+    fn warn_once(&mut self, problem: impl fmt::Display) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            eprintln!("warning: {} {problem}", self.place);
+        }
     }
 
     /// Maximum length of a line in bytes. In JSON, one byte can take up to six.

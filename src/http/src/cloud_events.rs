@@ -1,0 +1,35 @@
+//! The content modes of CloudEvents over HTTP. The records follow the binding of CloudEvents to Kafka.
+
+use bytes::Bytes;
+use http::HeaderMap;
+use thalweg_proto::v1::Header;
+
+/// The start of the media types of events in structured mode, and of batches.
+pub(crate) const TYPE_PREFIX: &str = "application/cloudevents";
+/// The media type of a JSON array of events.
+pub(crate) const JSON_BATCH: &str = "application/cloudevents-batch+json";
+/// The media type of one event as JSON.
+const JSON_EVENT: &[u8] = b"application/cloudevents+json";
+
+/// Whether the request is a CloudEvent in binary mode.
+pub(crate) fn is_binary(request: &HeaderMap) -> bool {
+    request.contains_key("ce-specversion")
+}
+
+/// Replaces the content type of a batch in the headers of its records.
+pub(crate) fn set_type_of_one_event(headers: &mut Vec<Header>) {
+    headers.retain(|header| header.key != "content-type");
+    headers.push(Header::new(b"content-type", Some(Bytes::from_static(JSON_EVENT))));
+}
+
+/// A warning for each attribute of an event in binary mode that is missing from the `stored` headers.
+pub(crate) fn dropped_attributes(request: &HeaderMap, stored: &[Header]) -> Vec<String> {
+    if !is_binary(request) {
+        return Vec::new();
+    }
+    let attributes = request.keys().filter_map(|name| name.as_str().strip_prefix("ce-"));
+    attributes
+        .filter(|name| stored.iter().all(|header| header.key.strip_prefix("ce_") != Some(*name)))
+        .map(|name| format!("the attribute {name} is not stored, because it may be a credential"))
+        .collect()
+}
