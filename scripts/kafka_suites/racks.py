@@ -43,7 +43,7 @@ class Racks:
             return sum(map(float, re.findall(rf"^{name}{{.*{label}.* (\S+)$", answer.read().decode(), re.MULTILINE)))
 
     def _bytes(self, client: Process) -> list[float]:
-        return [self._metric(broker, "thalweg_topic_bytes_out_total", f'topic="{client.name}"') for broker in RACKS]
+        return [self._metric(broker, "thalweg_log_read_bytes_total", f'topic="{client.name}"') for broker in RACKS]
 
     def _round(self) -> tuple[list[str], dict[str, float]]:
         """Writes to all partitions. Returns the values, and the part that each consumer has read in its rack."""

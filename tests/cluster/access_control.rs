@@ -20,6 +20,7 @@ mod owners;
 mod paths;
 mod queues;
 mod quotas;
+mod refusals;
 mod resets;
 mod restored;
 mod roles;

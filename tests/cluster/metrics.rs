@@ -1,5 +1,6 @@
 //! `/metrics` of every service of a real cluster must be well-formed and match `docs/reference/metrics.md`.
 
+mod deliveries;
 mod exposition;
 
 use crate::harness::{Cluster, RunningCommand, Setup, Store, await_group, eventually};
@@ -59,7 +60,7 @@ fn metrics_match_the_docs() {
         .ok();
 
     // Some metrics only exist while a transaction is open.
-    cluster.create_topic("orders", 1, &[]);
+    cluster.create_topic("orders", 1, &["delay.max.records=4"]);
     let bootstrap = cluster.bootstrap();
     let open = ["produce", "orders", "--transactional-id", "open", "-o", "json", "--bootstrap", &bootstrap];
     let mut producer = RunningCommand::start(&open);
@@ -85,6 +86,7 @@ fn metrics_match_the_docs() {
             is("thalweg_queue_dead_records_total", 1.0) && is("thalweg_queue_backlog_records", 1.0);
         (has_queue
             && is("thalweg_delayed_records", 1.0)
+            && is("thalweg_delayed_limit_ratio", 0.25)
             && awaited.iter().all(|name| told.contains_key(*name)))
         .then_some(())
     });
@@ -197,4 +199,12 @@ fn listed() -> BTreeMap<String, Listed> {
         .collect();
     assert!(listed.len() > 50, "{}", listed.len());
     listed
+}
+
+/// The sum of those series of a counter that have all these labels.
+pub fn sum_of(scraped: &str, name: &str, labels: &[(&str, &str)]) -> u64 {
+    let has_labels =
+        |line: &&str| labels.iter().all(|(label, value)| line.contains(&format!("{label}=\"{value}\"")));
+    let series = scraped.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{'));
+    series.filter(has_labels).map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }

@@ -1,5 +1,7 @@
 //! Traces of a record through the real processes, as a collector receives them.
 
+mod jobs;
+
 use crate::harness::{Api, Cli, Cluster, Setup, records, within};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -196,6 +198,7 @@ fn from_producer_to_consumer(traced: &Traced) {
     let sent = trace.only("send way");
     assert_eq!((sent.kind, sent.failed, sent.parent_span_id.as_str()), ("Producer", false, CALLER.span));
     assert_eq!(sent.service, "thalweg-produce");
+    assert!(sent.attributes.contains_key("server.address"), "{sent:#?}");
     assert_eq!(
         (sent.attributes["thalweg.offset"].as_str(), number(sent, "messaging.destination.partition.id")),
         ("0", 0)

@@ -125,7 +125,26 @@ def delays(topic):
     consumer.close()
 
 
+def gaps(topic):
+    """A consumer at the end of the log passes many offsets without records, each in its own fetch."""
+    servers = {"bootstrap.servers": BOOTSTRAP}
+    admin = confluent_kafka.admin.AdminClient(servers)
+    new = confluent_kafka.admin.NewTopic(topic, 1, config={"delay.header.enable": "true"})
+    admin.create_topics([new])[topic].result()
+    settings = {"group.id": topic, "fetch.wait.max.ms": 10, "enable.partition.eof": True, "check.crcs": True}
+    consumer = confluent_kafka.Consumer(servers | settings)
+    consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
+    producer = confluent_kafka.Producer(servers)
+    for end in range(15):
+        event = consumer.poll(TIMEOUT)
+        assert (event.error().name(), event.offset()) == ("_PARTITION_EOF", end), event.error()
+        producer.produce(topic, "later", headers={"thalweg-delay": "1h"})
+        assert producer.flush(TIMEOUT) == 0
+    consumer.close()
+
+
 delays("delays")
+gaps("gaps")
 transactions("transactions")
 kafka_python("kafka-python")
 asyncio.run(aio("aiokafka"))

@@ -72,6 +72,7 @@ class Producer:
             records=common_pb2.RecordSet(records=records),
             producer=sequence,
             transactional_id=self.name,
+            fail_on_any_error=True,
         )
         call(self.producers.Produce, request)
         self.written[topic, partition] += len(records)

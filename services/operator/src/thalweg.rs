@@ -83,6 +83,8 @@ pub struct TopicView {
     pub replication_factor: i32,
     /// The configuration overrides.
     pub configs: BTreeMap<String, String>,
+    /// The broker's warnings about the topic's durability.
+    pub warnings: Vec<String>,
 }
 
 /// A token of a user, without its secret.
@@ -413,6 +415,7 @@ fn topic_view(topic: &proto::Topic) -> TopicView {
         partitions: count(topic.partitions.len()),
         replication_factor: factor,
         configs: topic.configs.clone().into_iter().collect(),
+        warnings: topic.warnings.clone(),
     }
 }
 

@@ -13,6 +13,7 @@ mod released;
 use clap::FromArgMatches;
 use std::process::ExitCode;
 use thalweg_cli_admin as admin;
+use thalweg_cli_args::queues::QueueCommand;
 use thalweg_cli_args::records::start_flags;
 use thalweg_cli_common::CommandFuture;
 use thalweg_cli_common::error::CliError;
@@ -78,6 +79,9 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Topic(args) => admin::topic(&global, args).await,
         Command::Produce(args) => traced("thalweg-produce", records::produce(&global, args)).await,
         Command::Consume(args) => traced("thalweg-consume", records::consume(&global, *args)).await,
+        Command::Queue(args) if matches!(args.command, QueueCommand::Work(_)) => {
+            traced("thalweg-work", admin::queue(&global, args)).await
+        }
         Command::Queue(args) => admin::queue(&global, args).await,
         Command::Delayed(args) => admin::delayed(&global, args).await,
         Command::Schema(args) => admin::schema(&global, args).await,

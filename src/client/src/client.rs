@@ -112,7 +112,7 @@ impl Client {
         let bootstrap = config.bootstrap.iter().map(|endpoint| Arc::from(endpoint.as_str())).collect();
         let metadata = MetadataCache::default();
         let first_endpoint = AtomicUsize::new(rand::random_range(0..1 << 16));
-        let tracing = Tracing::of_process(env!("CARGO_PKG_NAME"));
+        let tracing = Tracing::of_client(env!("CARGO_PKG_NAME"), &config.bootstrap);
         let broker_watch = OnceLock::new();
         let in_use = Arc::new(Notify::new());
         let forwarding = watch::Sender::new(None);

@@ -30,8 +30,10 @@ pub enum Source {
 /// The protocol in which a call has come. Each has its own rules for ids and for the offsets of groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// gRPC, also behind the HTTP port.
+    /// gRPC.
     Grpc,
+    /// The HTTP port, which has the rules of gRPC.
+    Http,
     /// Kafka's protocol.
     Kafka,
 }

@@ -1,6 +1,7 @@
 //! [`BrokerContext`]: the metadata, the clock and the limits of a broker.
 
 use crate::config::LogsConfig;
+use crate::trace::Tracing;
 use std::sync::Arc;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_core::topic_changes::KnownTopic;
@@ -21,6 +22,8 @@ pub struct BrokerContext {
     pub answers: Arc<ByteBudget>,
     /// Triggered when the broker stops.
     pub shutdown: Shutdown,
+    /// The broker's tracer.
+    pub tracing: Tracing,
 }
 
 impl BrokerContext {

@@ -50,7 +50,7 @@ pub mod api {
     pub use crate::forward::skipped_records;
     pub use crate::produce::request::{
         DEFAULT_TIMEOUT, MAX_TIMEOUT_MS, allows_any_broker, check_delays_level, check_level, delay_of,
-        stable_hash,
+        has_no_answer, stable_hash,
     };
     pub use crate::produce::topic_settings;
     pub use crate::read::fetch::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, MAX_WAIT_MS};

@@ -1,24 +1,25 @@
-//! Finds the trace context that a write belongs to.
+//! Finds the trace context that a write belongs to, and links the broker's spans to the senders of records.
+
+mod senders;
+mod step;
+
+pub use senders::Senders;
+pub use step::{StepSpan, TracedStep};
 
 use http::HeaderMap;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, TraceContextExt};
 pub use thalweg_client::trace::Tracing;
-use thalweg_client::trace::{TRACEPARENT, TRACESTATE, context_of, parse, parse_bytes, remote};
+use thalweg_client::trace::{TRACEPARENT, TRACESTATE, parse, parse_bytes, remote};
 use thalweg_core::batch::BatchIter;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::trace::AppendSpan;
 use thalweg_proto::v1::{self, produce_request::Payload};
 
-/// How many headers of a record are searched for a trace context.
-const MAX_LOOKED_AT: usize = 32;
-/// The most trace contexts that the span of one batch refers to.
-const MAX_CONTEXTS: usize = 128;
-
 /// The context in which to serve a unary Produce, if it differs from the current one.
 ///
 /// A caller may send its trace context in the call's metadata, or only in the headers of its records. In the
-/// second case the context of the first record is used, and the call's own span is linked to it.
+/// second case the context of the first sampled record is used, and the call's own span is linked to it.
 pub fn of_call(tracing: &Tracing, headers: &HeaderMap, request: &v1::ProduceRequest) -> Option<Context> {
     if !tracing.propagates() {
         return None;
@@ -31,7 +32,7 @@ pub fn of_call(tracing: &Tracing, headers: &HeaderMap, request: &v1::ProduceRequ
             parse_bytes(parent.as_bytes(), state.unwrap_or_default()).map(remote)
         }
         None => {
-            let context = of_first_record(request)?;
+            let context = first_sender(request)?;
             Context::map_current(|current| current.span().add_link(context.clone(), Vec::new()));
             Some(remote(context))
         }
@@ -45,7 +46,7 @@ pub fn of_stream(tracing: &Tracing, request: &v1::ProduceStreamRequest) -> Optio
     }
     match &request.trace_context {
         Some(told) => parse(&told.traceparent, &told.tracestate).filter(SpanContext::is_sampled),
-        None => of_first_record(request.produce.as_ref()?),
+        None => first_sender(request.produce.as_ref()?),
     }
 }
 
@@ -60,44 +61,48 @@ pub fn current(tracing: &Tracing) -> Option<SpanContext> {
     })
 }
 
-/// Starts the span for the append of a batch that came without a trace context. The span continues the trace
-/// of the first sampled record, and is linked to those of the others.
-pub(crate) fn span_of_records(
+/// The parent of the span of an append.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum AppendParent<'a> {
+    /// The span that has sent the request.
+    Caller(&'a SpanContext),
+    /// The sender of the first sampled record. This is for requests that cannot have a trace context.
+    FirstSender,
+    /// The span begins a trace. This is for records whose own traces may have ended long ago.
+    None,
+}
+
+/// Starts the span of an append, with links to the senders of its records. `None` if neither the request nor a
+/// record is traced.
+pub(crate) fn append_span(
+    parent: AppendParent<'_>,
     partition: &Partition,
     role: &Role,
     batch: &[u8],
     max_inflated_bytes: usize,
 ) -> Option<AppendSpan> {
     let tracing = partition.traces().tracing();
-    if !tracing.propagates() {
+    if !tracing.is_on() {
         return None;
     }
-    let mut contexts = of_batch(batch, max_inflated_bytes).into_iter();
-    let span = AppendSpan::begin(tracing, &contexts.next()?, partition, role)?;
-    contexts.for_each(|context| span.link(context));
-    Some(span)
-}
-
-/// The contexts of the first sampled records in a batch, which may be malformed.
-fn of_batch(bytes: &[u8], max_inflated_bytes: usize) -> Vec<SpanContext> {
-    let Some(Ok(batch)) = BatchIter::new(bytes).next() else { return Vec::new() };
-    let found = batch.walk_with_permit(&mut Vec::new(), max_inflated_bytes, |records| {
-        let sampled = records.map_while(Result::ok).filter_map(|record| {
-            context_of(record.headers.iter().take(MAX_LOOKED_AT).map(|header| (header.key, header.value)))
-        });
-        Ok(Vec::from_iter(sampled.take(MAX_CONTEXTS)))
-    });
-    let mut contexts = found.unwrap_or_default();
-    contexts.dedup();
-    contexts
+    // The bytes are not checked yet. Further batches in them must not be decompressed: the append refuses them.
+    let batch =
+        BatchIter::new(batch).next().and_then(Result::ok).map(|first| first.bytes).unwrap_or_default();
+    let senders = Senders::of_batches(tracing, batch, max_inflated_bytes, |_| true);
+    let parent = match (parent, senders.first()) {
+        (AppendParent::Caller(span), _) | (AppendParent::FirstSender, Some(span)) => Some(span.clone()),
+        (AppendParent::None, Some(_)) => None,
+        (_, None) => return None,
+    };
+    let links = senders.into_links(parent.as_ref());
+    AppendSpan::begin(tracing, parent, links, partition, role)
 }
 
 /// Looks only at plain records, because the broker decodes them anyway. An encoded batch is not decoded for
 /// this.
-fn of_first_record(request: &v1::ProduceRequest) -> Option<SpanContext> {
+fn first_sender(request: &v1::ProduceRequest) -> Option<SpanContext> {
     let Some(Payload::Records(set)) = &request.payload else { return None };
-    let headers = set.records.first()?.headers.iter().take(MAX_LOOKED_AT);
-    context_of(headers.map(|header| (header.key.as_bytes(), header.value.as_deref())))
+    set.records.iter().find_map(|record| senders::sender_of(record.stored_headers()))
 }
 
 #[cfg(test)]
@@ -105,14 +110,11 @@ mod tests {
     use super::*;
     use opentelemetry::global::BoxedTracer;
     use opentelemetry::trace::noop::NoopTracer;
-    use thalweg_core::Timestamp;
-    use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
-    use thalweg_core::compression::Compression;
 
-    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-    const OTHER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    pub(super) const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    pub(super) const OTHER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-    fn on() -> Tracing {
+    pub(super) fn on() -> Tracing {
         Tracing::with(BoxedTracer::new(Box::new(NoopTracer::new())))
     }
 
@@ -123,7 +125,7 @@ mod tests {
             ..Default::default()
         };
         let headers = parent.map(header).into_iter().collect();
-        let records = vec![v1::Record { headers, ..Default::default() }, v1::Record::default()];
+        let records = vec![v1::Record::default(), v1::Record { headers, ..Default::default() }];
         let payload = Some(Payload::Records(v1::RecordSet { records }));
         v1::ProduceRequest { payload, ..Default::default() }
     }
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn trace_context_comes_from_call_metadata_or_first_record() {
+    fn trace_context_comes_from_call_metadata_or_first_sampled_record() {
         let mut headers = HeaderMap::new();
         assert!(of_call(&on(), &headers, &records(None)).is_none());
         let found = of_call(&on(), &headers, &records(Some(OTHER))).unwrap();
@@ -171,18 +173,5 @@ mod tests {
         }
         let plain = v1::ProduceStreamRequest { trace_context: None, ..told("") };
         assert_eq!(of_stream(&on(), &plain), parse(OTHER, ""));
-    }
-
-    #[test]
-    fn a_batch_has_the_contexts_of_its_sampled_records() {
-        let not_sampled = PARENT.replace("-01", "-00");
-        let mut builder = BatchBuilder::new(Compression::Lz4, 1 << 10);
-        for parent in [not_sampled.as_str(), OTHER, OTHER, "nonsense", PARENT] {
-            let header = Header { key: TRACEPARENT.as_bytes(), value: Some(parent.as_bytes()) };
-            builder.append(Timestamp(1), None, None, &[header]);
-        }
-        let batch = builder.finish(ProducerStamp::NONE);
-        assert_eq!(of_batch(&batch, 1 << 20), [OTHER, PARENT].map(|parent| parse(parent, "").unwrap()));
-        assert!(of_batch(&batch[..batch.len() - 1], 1 << 20).is_empty());
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::codes;
 use crate::frame::{Header, ProtocolError, Response, ResponseWriter};
+use crate::gap;
 use crate::names::{name_of, unless_set_aside};
 use crate::session::Call;
 use bytes::{BufMut, Bytes};
@@ -9,7 +10,6 @@ use kafka_wire::FetchRequest;
 use kafka_wire_core::{Encoder, StrBytes, Uuid};
 use std::time::Duration;
 use thalweg_core::access::Operation;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN, compressed_empty_batch};
 use thalweg_core::stored_read::{PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition};
 use thalweg_core::{BrokerId, ErrorCode, Offset, ProducerId, TopicId};
 use thalweg_proto::{ApiError, Detail};
@@ -19,10 +19,6 @@ pub(crate) const READ_COMMITTED: i8 = 1;
 
 /// From this version on, requests and responses name topics by their ids.
 const BY_ID: i16 = 13;
-
-/// The version with which kafka-go reads. It goes back to the start of the log after an answer that ends in an empty
-/// batch without a body. librdkafka never uses this version, and crashes on an empty batch that has a body.
-const OF_KAFKA_GO: i16 = 10;
 
 /// A partition, its error code, and what was read from it.
 type Fetched = (PartitionName, i16, StoredPartition);
@@ -129,6 +125,7 @@ fn encode(
 ) -> Result<Response, ProtocolError> {
     let mut out =
         Writer { to: header.begin_response(), version: header.version, is_flexible: header.is_flexible() };
+    out.to.failures.add(error_code, None);
     out.to.open.put_i32(throttle_time_ms);
     if header.version >= 7 {
         out.to.open.put_i16(error_code);
@@ -190,12 +187,10 @@ impl Writer {
         ) {
             stored.aborted = Some(Vec::new());
         }
-        if let Some(last) = stored.batches.last_mut().filter(|last| last.len() == HEADER_LEN)
-            && self.version == OF_KAFKA_GO
-            && let Ok(header) = BatchHeader::parse(last)
-        {
-            *last = compressed_empty_batch(header);
+        if let Some(last) = stored.batches.last_mut() {
+            gap::adapt(last, self.version);
         }
+        self.to.failures.add(code, None);
         let fields = &mut self.to.open;
         fields.put_i32(index);
         fields.put_i16(code);
@@ -284,8 +279,12 @@ mod tests {
             // The library refuses a value that the version does not have.
             expected.session_id = if version >= 7 { 9 } else { 0 };
             expected.responses[0].partitions[0].preferred_read_replica = if version >= 11 { 2 } else { -1 };
-            let pieces = encode(&header, 7, codes::NONE, 9, results).unwrap();
-            assert_eq!(pieces.concat(), header.respond(&expected).unwrap().concat(), "version {version}");
+            let pieces = encode(&header, 7, codes::NONE, 9, results).unwrap().pieces;
+            assert_eq!(
+                pieces.concat(),
+                header.respond(&expected).unwrap().pieces.concat(),
+                "version {version}"
+            );
             assert_eq!(pieces[1].as_ptr(), large.as_ptr(), "the records are not copied");
         }
     }

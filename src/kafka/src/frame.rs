@@ -1,8 +1,10 @@
 //! Frames: the length and the header of requests and responses.
 
-use crate::apis::Api;
+use crate::apis::{APIS, Api};
+use crate::failure::{ErrorFields, Failures};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_wire_core::{ApiVersion, DecodeError, DecodeLimits, Decoder, EncodeError, KafkaEncode, StrBytes};
+use thalweg_proto::ApiError;
 
 /// The bytes of the length before each frame.
 pub(crate) const LEN_BYTES: usize = 4;
@@ -38,11 +40,14 @@ pub enum ProtocolError {
     #[error("a request is malformed or above a limit: {0}")]
     Malformed(String),
     /// A write without acknowledgement has failed. Only the end of the connection can tell the producer.
-    #[error("a write with acks=0 was refused: {0}")]
-    RefusedWithoutAcks(String),
-    /// The peer could not log in, or has sent a request before it has.
+    #[error("a write with acks=0 was refused")]
+    RefusedWithoutAcks(Failures),
+    /// The peer does not follow the steps of SASL.
     #[error("the login has failed: {0}")]
     Login(String),
+    /// The peer could not log in, or has sent a request before it has.
+    #[error("the login has failed: {}", .0.message)]
+    LoginRefused(Box<ApiError>),
     /// The answer cannot be expressed in the version of the request.
     #[error("an answer cannot be encoded: {0}")]
     Unencodable(String),
@@ -64,6 +69,12 @@ impl From<EncodeError> for ProtocolError {
 /// needed to tell. A request that cannot be served is refused by its first 8 bytes.
 pub fn frame_len(received: &[u8]) -> Result<Option<usize>, ProtocolError> {
     Ok(frame_head(received)?.map(|(len, _)| len))
+}
+
+/// The name of the API of the request that begins with `received`, also if it cannot be served.
+pub fn api_name(received: &[u8]) -> Option<&'static str> {
+    let key = received.get(LEN_BYTES..)?.try_get_i16().ok()?;
+    APIS.iter().find(|api| api.key == key).map(Api::name)
 }
 
 /// Like [`frame_len`], with the request's API.
@@ -136,20 +147,27 @@ impl Header {
         if self.is_flexible() && self.api.key != crate::apis::API_VERSIONS {
             open.put_u8(0);
         }
-        ResponseWriter { first: None, later: Vec::new(), open }
+        ResponseWriter { first: None, later: Vec::new(), open, failures: Failures::default() }
     }
 
     /// The response with this body.
-    pub(crate) fn respond(&self, body: &impl KafkaEncode) -> Result<Response, ProtocolError> {
+    pub(crate) fn respond(&self, body: &(impl KafkaEncode + ErrorFields)) -> Result<Response, ProtocolError> {
         let mut writer = self.begin_response();
         let version = if self.is_served() { self.version } else { 0 };
         body.encode_into(&mut writer.open, ApiVersion::new(version))?;
+        body.find_errors(&mut writer.failures);
         writer.finish()
     }
 }
 
-/// A response as the pieces to send, in order. Empty if the request has no answer.
-pub type Response = Vec<Bytes>;
+/// An encoded response.
+#[derive(Debug, Default)]
+pub struct Response {
+    /// The pieces to send, in order. Empty if the request has no answer.
+    pub pieces: Vec<Bytes>,
+    /// The errors in them.
+    pub failures: Failures,
+}
 
 /// Builds a response from encoded fields and from records that are not copied.
 pub(crate) struct ResponseWriter {
@@ -158,6 +176,8 @@ pub(crate) struct ResponseWriter {
     later: Vec<Bytes>,
     /// The piece that fields are added to.
     pub(crate) open: BytesMut,
+    /// The errors in the fields.
+    pub(crate) failures: Failures,
 }
 
 /// Fewer bytes of records than this are copied, because a piece of its own costs more.
@@ -187,6 +207,6 @@ impl ResponseWriter {
             i32::try_from(len).map_err(|_| ProtocolError::Unencodable("it exceeds 2 GiB".to_owned()))?;
         first[..LEN_BYTES].copy_from_slice(&len.to_be_bytes());
         self.later.insert(0, first.freeze());
-        Ok(self.later)
+        Ok(Response { pieces: self.later, failures: self.failures })
     }
 }

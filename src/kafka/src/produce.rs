@@ -2,7 +2,8 @@
 
 use crate::apis::Answering;
 use crate::codes;
-use crate::frame::{Header, ProtocolError};
+use crate::failure::Failures;
+use crate::frame::{Header, ProtocolError, Response};
 use crate::names::{name_of, unless_set_aside};
 use crate::operations::{Appended, Operations};
 use bytes::Bytes;
@@ -323,14 +324,15 @@ pub(crate) async fn produce(
         (Vec::from_iter(appended), topic.name, topic.id.unwrap_or(Uuid::ZERO))
     }));
     if request.acks == 0 {
-        let refusal =
-            writes.iter().flat_map(|(appended, ..)| appended).find_map(|(_, one)| one.as_ref().err());
-        let answer = refusal.map_or(Ok(Vec::new()), |refusal| {
-            Err(ProtocolError::RefusedWithoutAcks(
-                refusal.error_message.clone().unwrap_or_default().into_string(),
-            ))
-        });
-        return answer.map(|nothing| std::future::ready(Ok(nothing)).boxed());
+        let mut failures = Failures::default();
+        let results = writes.iter().flat_map(|(appended, ..)| appended);
+        for refusal in results.filter_map(|(_, result)| result.as_ref().err()) {
+            failures.add(refusal.error_code, refusal.error_message.as_ref());
+        }
+        if !failures.is_empty() {
+            return Err(ProtocolError::RefusedWithoutAcks(failures));
+        }
+        return Ok(std::future::ready(Ok(Response::default())).boxed());
     }
     Ok(Box::pin(async move {
         let mut responses = Vec::with_capacity(writes.len());

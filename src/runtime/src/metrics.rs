@@ -28,7 +28,7 @@ static CONNECTIONS: Family =
     Family::gauge("thalweg_rpc_server_connections", "Connections that are open.", &["port"]);
 static ACCEPTED: Family =
     Family::counter("thalweg_rpc_server_connections_total", "Connections that were accepted.", &["port"]);
-static REFUSED: Family = Family::counter(
+pub(crate) static REFUSED: Family = Family::counter(
     "thalweg_rpc_server_limit_refusals_total",
     "Connections and calls that were refused because of a limit: the open connections or the unfinished handshakes of one address, the size of headers, or a port that is only for servers.",
     &["port", "limit"],
@@ -148,9 +148,7 @@ impl Source for CallSource {
         let accepted = self.metrics.inner.accepted.load(Ordering::Acquire);
         samples.count(&CONNECTIONS, &[self.port], accepted.saturating_sub(closed));
         samples.count(&ACCEPTED, &[self.port], accepted);
-        for (limit, refused) in self.metrics.inner.refusals.counts() {
-            samples.count(&REFUSED, &[self.port, limit], refused);
-        }
+        self.metrics.inner.refusals.report(self.port, samples);
         for method in self.metrics.snapshot() {
             for (code, count) in &method.codes {
                 samples.count(&CALLS, &[self.port, &method.method, code_name(*code)], *count);

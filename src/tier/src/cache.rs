@@ -16,6 +16,7 @@ use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -44,6 +45,7 @@ pub struct Cache<K> {
     /// Downloads wait for room in the order of their arrival.
     turn: tokio::sync::Mutex<()>,
     has_room: Notify,
+    downloaded_bytes: AtomicU64,
 }
 
 struct State<K> {
@@ -178,12 +180,22 @@ impl<K: Key> Cache<K> {
             bytes: 0,
             protected_bytes: 0,
         };
-        Arc::new(Cache { state: Mutex::new(state), turn: Default::default(), has_room: Notify::new() })
+        Arc::new(Cache {
+            state: Mutex::new(state),
+            turn: Default::default(),
+            has_room: Notify::new(),
+            downloaded_bytes: AtomicU64::new(0),
+        })
     }
 
     /// The bytes of kept entries and running downloads.
     pub fn bytes(&self) -> usize {
         self.state.lock().bytes
+    }
+
+    /// The bytes of all successful downloads so far.
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.downloaded_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether a new entry of this size would be protected.
@@ -279,6 +291,7 @@ impl<K: Key> Cache<K> {
                 cache.state.lock().remove(&key);
                 let _ = sender.send(result);
             } else {
+                cache.downloaded_bytes.fetch_add(key.bytes() as u64, Ordering::Relaxed);
                 let _ = sender.send(result);
                 if cache.state.lock().entries.get(&key).is_some_and(|entry| entry.is_requested) {
                     let _ = tokio::time::timeout(KEPT_FOR_READER, taken.notified()).await;

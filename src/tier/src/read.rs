@@ -93,6 +93,11 @@ impl TierReader {
         self.records.bytes() + self.bundles.memory_bytes()
     }
 
+    /// The bytes of records and indexes that were downloaded so far.
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.records.downloaded_bytes() + self.bundles.downloaded_bytes()
+    }
+
     /// Whether the records at an offset are in memory or on their way.
     pub fn has(&self, manifest: &Manifest, offset: Offset) -> bool {
         let segment = manifest.segments_from(offset).first();

@@ -111,3 +111,33 @@ async fn a_port_that_needs_tls_serves_nothing_without_it() {
     let answer = web.call("GET /", &[], "").await;
     assert!(answer.status == 400 && answer.body.ends_with(b"use https\n"), "{answer:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_webhook_can_have_its_token_in_the_url_which_is_neither_stored_nor_logged() {
+    let web = Web::free();
+    let server = Secured::start(&[("THALWEG_HTTP_LISTEN", &web.0), ("THALWEG_LOG_LEVEL", "trace")]);
+    let token = server.user("bob");
+    server.admin(&["topic", "create", "own", "other"]);
+    server.admin(&["acl", "add", "bob", "read,write", "own"]);
+    server.admin(&["acl", "add", "bob", "read", "other"]);
+    let escaped = String::from_iter(token.bytes().map(|byte| format!("%{byte:02X}")));
+    let of_proxy = [format!("x-path: /?access_token={token}"), format!("x-query: access_token={escaped}")];
+    for method in ["OPTIONS", "POST"] {
+        for (target, status) in [
+            (format!("own/records&access_token={token}"), 404),
+            (format!("own/records?access_token%3D{token}"), 400),
+            (format!("own/records?copy_header=x-*&access_token={token}"), 200),
+            (format!("other/records?access_token={token}"), 403),
+            ("own/records?access_token=wrong".to_owned(), 401),
+            ("own/records".to_owned(), 401),
+        ] {
+            let line = format!("{method} /topics/{target}");
+            let answer = web.call(&line, &[&of_proxy[0], &of_proxy[1]], "").await;
+            assert_eq!(answer.status, status, "{line}");
+            assert!(!answer.json().to_string().contains(&token), "{line}");
+        }
+    }
+    let record = web.call(&format!("GET /topics/own/records?access_token={token}"), &[], "").await.json();
+    assert_eq!(record["headers"], json!([]));
+    assert!(!String::from_utf8(server.dev.log()).unwrap().contains(&token));
+}

@@ -1,6 +1,6 @@
 //! A broker that other machines can reach tells what makes it unsafe.
 
-use super::ADMIN_TOKEN;
+use super::{ADMIN_TOKEN, Secured};
 use crate::harness::{Certificates, Cluster, Setup, eventually};
 use serde_json::{Value, json};
 
@@ -70,4 +70,17 @@ fn a_broker_with_permissive_tls_warns_that_its_ports_accept_everyone() {
         ["--tls", "permissive", "--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key];
     let (text, _) = health(&start("0.0.0.0", &flags), &[]);
     assert!(text.contains("TLS is permissive") && !text.contains(NO_TLS), "{text}");
+}
+
+#[test]
+fn durability_warnings_cover_only_the_topics_that_the_caller_may_describe() {
+    let server = Secured::start(&[]);
+    server.user("bob");
+    server.admin(&["topic", "create", "bobs", "hidden", "--config", "min.insync.replicas=2"]);
+    server.admin(&["acl", "add", "bob", "describe", "bobs"]);
+    let warnings = || server.by("bob", &["cluster", "health"]).run().stderr;
+    assert!(!warnings().contains("min.insync.replicas"));
+    server.admin(&["acl", "add", "bob", "describe", "cluster"]);
+    let text = warnings();
+    assert!(text.contains("1 topic has") && text.contains("(bobs)"), "{text}");
 }

@@ -146,8 +146,8 @@ async fn a_header_delays_records_of_kafkas_producers_and_a_consumer_and_a_queue_
     assert_eq!(write(&api, "t", 3, &[("only", Some("2h"))]).await, [0; 0]);
     assert_eq!(texts(&waiting(dev.cli(&[]), "t"), "value"), ["far", "far too", "only"]);
 
-    // librdkafka needs an empty batch without a body, and kafka-go one with a body.
-    for (version, size) in [(4, 61), (10, 81), (11, 61)] {
+    // librdkafka needs a marker, and kafka-go an empty batch with a body.
+    for (version, size) in [(4, 61), (10, 81), (11, 78)] {
         let answer = connect(&api).await.call(version, &kafka::fetch_request("t", 0, 3)).await.unwrap();
         assert_eq!(answer.responses[0].partitions[0].records.as_deref().unwrap().len(), size);
     }
@@ -165,13 +165,16 @@ async fn a_header_delays_records_of_kafkas_producers_and_a_consumer_and_a_queue_
                 BatchIter::new(answer.responses[0].partitions[0].records.as_deref().unwrap_or_default())
             {
                 let (batch, mut scratch) = (batch.unwrap(), Vec::new());
+                next = batch.header.next_offset().get();
+                if batch.header.attributes.is_control() {
+                    continue;
+                }
                 values.extend(
                     batch
                         .records(&mut scratch, 1 << 20)
                         .unwrap()
                         .map(|record| record.unwrap().value.unwrap().to_vec()),
                 );
-                next = batch.header.next_offset().get();
             }
         }
     };

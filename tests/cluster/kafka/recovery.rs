@@ -28,13 +28,18 @@ async fn list(kafka: &mut Kafka, timestamp: i64) -> (i64, i32) {
     (answer.topics[0].partitions[0].offset, answer.topics[0].partitions[0].leader_epoch)
 }
 
-/// Reads a topic. Returns the error code, and the offset and the number of records of each batch.
+/// Reads a topic. Returns the error code, and the offset and the number of records of each batch. A
+/// marker has none.
 async fn read(kafka: &mut Kafka, topic: &str, offset: i64) -> (i16, Vec<(i64, i32)>) {
     let mut answer = kafka.call(12, &fetch_request(topic, 0, offset)).await.unwrap();
     let data = answer.responses.remove(0).partitions.remove(0);
     let records = data.records.unwrap_or_default();
     let headers = BatchIter::new(&records).map(|batch| batch.unwrap().header);
-    (data.error_code, headers.map(|header| (header.base_offset.get(), header.record_count)).collect())
+    let batches = headers.map(|header| {
+        let count = if header.attributes.is_control() { 0 } else { header.record_count };
+        (header.base_offset.get(), count)
+    });
+    (data.error_code, batches.collect())
 }
 
 fn with_keys(keys: &[Option<&str>], value_bytes: usize) -> Bytes {

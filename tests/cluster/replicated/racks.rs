@@ -62,7 +62,7 @@ impl Racks {
 
     /// How many bytes of `t` each broker has read while `read` ran.
     async fn bytes_of(&self, read: impl Future) -> [u64; 3] {
-        let count = || self.metric("thalweg_topic_bytes_out_total", "topic=\"t\"");
+        let count = || self.metric("thalweg_log_read_bytes_total", "topic=\"t\"");
         let before = count();
         read.await;
         let after = count();

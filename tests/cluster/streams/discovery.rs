@@ -52,7 +52,7 @@ async fn reflection_lists_the_services_and_describes_them() {
         assert!(names.contains(service), "{service} in {names:?}");
     }
     assert!(!names.iter().any(|name| name.starts_with("thalweg.internal.")), "{names:?}");
-    for symbol in SERVICES.iter().chain(&[
+    for symbol in names.iter().chain(&[
         "google.rpc.ErrorInfo",
         "thalweg.v1.Record",
         "thalweg.v1.ProducerService.Produce",

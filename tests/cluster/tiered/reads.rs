@@ -99,4 +99,6 @@ fn a_follower_reads_the_store_for_its_rack() {
     assert!(cluster.cli(&consume).run().ok().text() == lines(0..500));
     assert!(metric(&cluster, follower, "thalweg_store_cache_bytes") > 400_000.0);
     assert!(metric(&cluster, 3 - follower, "thalweg_store_cache_bytes") < 100_000.0);
+    assert!(metric(&cluster, follower, "thalweg_store_downloaded_bytes_total") > 400_000.0);
+    assert!(metric(&cluster, 3 - follower, "thalweg_store_downloaded_bytes_total") < 100_000.0);
 }

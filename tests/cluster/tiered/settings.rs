@@ -52,17 +52,22 @@ fn an_old_topic_is_uploaded_with_progress_and_loses_nothing_when_that_is_turned_
         usage["upload_lag_bytes"].as_u64() > Some(40_000_000) && usage["upload_lag_ms"].as_u64() > Some(0),
         "{usage}"
     );
+    let written = usage["log_bytes"].as_u64().unwrap();
+    assert_eq!(usage["total_bytes"], written);
     assert_eq!(offset_of(&cluster, OffsetSpec::EarliestLocal), 0);
     alter(&cluster, "t", &["remote.log.copy.disable=false"]);
     await_empty_disk(cluster.endpoint(1), 0);
     let usage = json(&cluster, &["topic", "usage", "t"])[0].take();
     assert!(usage["remote_bytes"].as_u64() > Some(40_000_000) && usage["upload_lag_bytes"] == 0, "{usage}");
+    assert_eq!(usage["total_bytes"], written);
 
     alter(&cluster, "t", &["remote.storage.enable=false"]);
     cluster.cli(&["topic", "alter", "t", "-c", "cleanup.policy=compact"]).run().refused(&["compacted"]);
     produce(&cluster, 40_000..42_000);
     let_rounds_pass(1);
     assert_eq!(offset_of(&cluster, OffsetSpec::UploadedEnd), 40_000);
+    let usage = json(&cluster, &["topic", "usage", "t"])[0].take();
+    assert_eq!(usage["total_bytes"], written + usage["log_bytes"].as_u64().unwrap());
     assert_records(&cluster, 0..42_000);
     alter(&cluster, "t", &["remote.log.delete.on.disable=true"]);
     eventually("the objects are deleted", || store.objects("log").is_empty().then_some(()));

@@ -237,7 +237,7 @@ async fn join_cluster(
     })
     .await?;
     wait_applied(&parts.engine.replicas, image.version(), &parts.engine.shutdown).await?;
-    let server = grpc::public(&parts.operations, &parts.config, &parts.half_received)?;
+    let server = grpc::public(&parts)?;
     let mut calls = vec![("public", server.metrics()), ("internal", internal_calls)];
     serve(supervisor, "server", server, public, &parts.engine.shutdown);
     let http_listen = http.as_ref().map(|port| port.address);

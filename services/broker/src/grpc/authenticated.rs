@@ -4,6 +4,7 @@
 use super::methods::method_of;
 use super::paced_body::PacedBody;
 use crate::access::{Access, AccessControl, ClientAccess, Method, Shown, Use};
+use crate::operations::measure::Measurement;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
@@ -69,6 +70,9 @@ where
                 Ok(access) => access,
                 Err(error) => return Ok(error.to_status().into_http()),
             };
+            if let Some(measurement) = request.extensions().get::<Arc<Measurement>>() {
+                measurement.identify(&access);
+            }
             if let Some(handshake) = request.extensions().get::<OpenHandshake>() {
                 handshake.end();
             }

@@ -3,6 +3,7 @@
 use super::Handler;
 use super::messages::Messages;
 use super::method_override::MethodOverride;
+use super::requests::all_normalized;
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage, take_batches};
 use std::sync::Arc;
 use thalweg_proto::v1;
@@ -23,7 +24,8 @@ pub(super) fn wrap<S>(
             Ok(caller) => caller,
             Err(error) => return error.to_status().into_http(),
         };
-        let inbound = Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes));
+        let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
+        let inbound = Box::pin(all_normalized(inbound));
         zero_copy_body::respond(handler.operations.fetch_stream(caller, inbound))
     })
 }

@@ -16,8 +16,9 @@ pub type Warnings = Vec<String>;
 
 /// Adds the warnings to an answer.
 pub fn warn<T>(answer: &mut Response<T>, warnings: Warnings) {
-    // The sentences have only ASCII, as topic names do.
-    for warning in warnings.into_iter().filter_map(|warning| warning.parse().ok()) {
+    // A name from the request can have characters that clients refuse in a header.
+    let printable = |warning: String| warning.replace(|c: char| !matches!(c, ' '..='~'), "?");
+    for warning in warnings.into_iter().filter_map(|warning| printable(warning).parse().ok()) {
         answer.metadata_mut().append(WARNING_HEADER, warning);
     }
 }
@@ -30,7 +31,14 @@ fn ignored<const N: usize>(rules: [(bool, &str, &str); N]) -> Warnings {
 
 pub fn produce(request: &v1::ProduceRequest) -> Warnings {
     let is_batch = matches!(request.payload, Some(v1::produce_request::Payload::RecordBatch(_)));
-    ignored([(is_batch && request.compression != 0, "compression", "with record_batch")])
+    ignored([
+        (is_batch && request.compression != 0, "compression", "with record_batch"),
+        (
+            request.fail_on_any_error && request.acks() == v1::Acks::None,
+            "fail_on_any_error",
+            "with ACKS_NONE",
+        ),
+    ])
 }
 
 /// `is_any_broker` is the routing of the stream, which its first request has chosen.

@@ -3,10 +3,12 @@
 
 mod authenticated;
 mod delay_shard;
+mod failed_items;
 mod fetch_stream;
 mod group_log;
 mod half_received;
 mod ignored;
+mod measured;
 mod messages;
 mod method_override;
 mod methods;
@@ -16,6 +18,7 @@ mod produce_stream;
 mod queue_log;
 mod receive_budget;
 mod replication;
+mod requests;
 mod services;
 mod subscribe;
 mod too_large;
@@ -25,7 +28,7 @@ mod zero_copy_body;
 
 pub use ports::{internal, public, web};
 
-use crate::access::{Access, Caller};
+use crate::access::{Access, Caller, Protocol};
 use crate::operations::Operations;
 use http::{Extensions, HeaderMap};
 use std::net::IpAddr;
@@ -41,8 +44,8 @@ use tonic::transport::server::TcpConnectInfo;
 /// The port that a call came in on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Listener {
-    /// The port for clients.
-    Public,
+    /// A port for clients.
+    Public(Protocol),
     /// The port for other servers.
     Internal,
 }
@@ -58,17 +61,17 @@ impl Handler {
     /// The caller of a request with these headers and extensions.
     fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, ApiError> {
         let (address, deadline) = (address(extensions), deadline(extensions));
-        if self.listener == Listener::Internal {
+        let Listener::Public(protocol) = self.listener else {
             // A value that is not a number counts as no lease.
             let lease = headers.get(LEASE_EPOCH_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
             return Ok(Caller::server(lease.map(LeaseEpoch), address, deadline));
-        }
+        };
         let access = match extensions.get::<Access>() {
             Some(access) => access.clone(),
             None if !self.operations.access_control().is_on() => Access::Unlimited,
             None => return Err(ApiError::new(ErrorCode::Internal, "the caller was not authenticated")),
         };
-        Ok(Caller::client(access, address, deadline))
+        Ok(Caller { protocol, ..Caller::client(access, address, deadline) })
     }
 
     fn caller_of<T>(&self, request: &Request<T>) -> Result<Caller, ApiError> {

@@ -2,6 +2,7 @@
 
 use super::authenticated::Authenticated;
 use super::delay_shard::DelayShard;
+use super::measured::MeasuredFront;
 use super::queue_log::QueueLog;
 use super::receive_budget::ReceiveBudget;
 use super::too_large::TooLarge;
@@ -9,9 +10,8 @@ use super::{
     Handler, Listener, fetch_stream, group_log, produce_stream, replication, subscribe, transaction_marker,
     work,
 };
-use crate::access::AccessControl;
+use crate::access::{AccessControl, Protocol};
 use crate::config::BrokerConfig;
-use crate::operations::Operations;
 use crate::parts::Parts;
 use std::sync::Arc;
 use thalweg_core::ClusterId;
@@ -43,13 +43,14 @@ const MAX_LOGIN_REQUEST: usize = 4 * 1_024;
 /// The largest body of a request to the HTTP API, in bytes.
 const MAX_HTTP_BODY: usize = 16 << 20;
 
-/// The services of the public port, with health and reflection. Incomplete requests count against `budget`.
-pub fn public(
-    operations: &Arc<Operations>,
-    broker: &BrokerConfig,
-    budget: &Arc<ByteBudget>,
-) -> Result<GrpcServer, BuildError> {
-    let handler = Handler { operations: Arc::clone(operations), listener: Listener::Public };
+/// The services of the public port, with health and reflection.
+pub fn public(parts: &Parts) -> Result<GrpcServer, BuildError> {
+    for_clients(parts, Protocol::Grpc)
+}
+
+fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildError> {
+    let Parts { operations, config: broker, half_received: budget, .. } = parts;
+    let handler = Handler { operations: Arc::clone(operations), listener: Listener::Public(protocol) };
     let max_message_bytes = broker.limits.max_control_request_bytes();
     let mut config = broker.server.clone();
     config.handshake_needs_credential = operations.access_control().refuses();
@@ -70,6 +71,7 @@ pub fn public(
         .service(limits.around(delays))
         .service(logins.around(login))
         .build()
+        .map(|server| server.observed_by(operations.requests().clone()))
 }
 
 /// The same services for the HTTP port, behind the front end of `thalweg-http`.
@@ -86,7 +88,8 @@ pub fn web(parts: &Parts, cluster_id: &ClusterId) -> Result<GrpcServer, BuildErr
         cluster_id: cluster_id.to_string(),
         max_body_bytes: config.limits.max_request_bytes.min(MAX_HTTP_BODY),
     });
-    Ok(public(&parts.operations, config, &parts.half_received)?.behind("broker-http", Arc::new(front)))
+    let front = MeasuredFront { front: Arc::new(front), requests: Arc::clone(parts.operations.requests()) };
+    Ok(for_clients(parts, Protocol::Http)?.behind("broker-http", Arc::new(front)))
 }
 
 /// What all services of a port limit.

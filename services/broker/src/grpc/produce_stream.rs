@@ -1,7 +1,9 @@
 //! Serves ProduceStream. It reads the requests with [`Messages`] instead of tonic's own reader.
 
+use super::failed_items::OnFailedItem;
 use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
+use super::requests::prepared_writes;
 use super::{Handler, ignored};
 use crate::access::Source;
 use futures_util::StreamExt;
@@ -23,7 +25,12 @@ pub(super) fn wrap<S>(
             Ok(caller) => caller,
             Err(error) => return error.to_status().into_http(),
         };
+        let on_failed = match OnFailedItem::of(request.headers()) {
+            Ok(on_failed) => on_failed,
+            Err(error) => return error.to_status().into_http(),
+        };
         let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
+        let inbound = prepared_writes(inbound, on_failed);
         let inbound = match caller.source {
             Source::Client => inbound.inspect(ignored::log_once()).boxed(),
             // The broker that forwards the stream has logged the warning.

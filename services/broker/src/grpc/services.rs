@@ -1,6 +1,9 @@
 //! The services of the public API. Each method finds its caller, calls an operation, and returns the answer.
 
+use super::failed_items::OnFailedItem;
 use super::ignored;
+use super::measured::note_item_errors;
+use super::requests::{all_normalized, normalized, prepare_write, prepared_writes};
 use super::{Handler, address, deadline};
 use crate::operations::Answer;
 use opentelemetry::trace::FutureExt;
@@ -33,9 +36,12 @@ macro_rules! service {
         impl $Service for Handler {
             $(async fn $method(&self, request: Request<$Request>) -> Result<Response<$Answer>, Status> {
                 let caller = self.caller_of(&request)?;
-                let warnings = [$($ignored(request.get_ref()))?].into_iter().next();
-                let answer = self.operations.$method(&caller, request.into_inner()).await?;
-                Ok(respond(answer, warnings.unwrap_or_default()))
+                let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
+                let mut warnings = ignored::Warnings::new();
+                $(warnings.extend($ignored(request.get_ref()));)?
+                let answer = self.operations.$method(&caller, normalized(request.into_inner())).await?;
+                warnings.extend(on_failed.check(&answer.message)?);
+                Ok(respond(answer, warnings))
             })+
 
             $($other)*
@@ -44,11 +50,12 @@ macro_rules! service {
 }
 
 /// The response with an answer. The server keeps the answer's charge until the body is sent.
-fn respond<T>(answer: Answer<T>, warnings: ignored::Warnings) -> Response<T> {
+fn respond<T: 'static>(answer: Answer<T>, warnings: ignored::Warnings) -> Response<T> {
     let mut response = Response::new(answer.message);
     if let Some(charge) = answer.charge {
         response.extensions_mut().insert(Arc::new(charge));
     }
+    note_item_errors(&mut response);
     ignored::warn(&mut response, warnings);
     response
 }
@@ -174,15 +181,19 @@ service!(impl ProducerService {
 
     async fn produce(
         &self,
-        request: Request<v1::ProduceRequest>,
+        mut request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
-        let (caller, warnings) = (self.caller_of(&request)?, ignored::produce(request.get_ref()));
+        let caller = self.caller_of(&request)?;
+        let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
+        prepare_write(request.get_mut(), on_failed);
+        let mut warnings = ignored::produce(request.get_ref());
         let context = trace::of_call(self.operations.tracing(), request.metadata().as_ref(), request.get_ref());
         let answer = self.operations.produce(&caller, request.into_inner());
         let answer = match context {
             Some(context) => answer.with_context(context).await?,
             None => answer.await?,
         };
+        warnings.extend(OnFailedItem::Warn.check(&answer.message)?);
         Ok(respond(answer, warnings))
     }
 
@@ -193,7 +204,9 @@ service!(impl ProducerService {
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Result<Response<MessageStream<v1::ProduceStreamResponse>>, Status> {
         let caller = self.caller_of(&request)?;
-        Ok(Response::new(self.operations.produce_stream(caller, Box::pin(request.into_inner()))))
+        let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
+        let inbound = prepared_writes(request.into_inner(), on_failed);
+        Ok(Response::new(self.operations.produce_stream(caller, Box::pin(inbound))))
     }
 });
 
@@ -211,7 +224,8 @@ service!(impl ConsumerService {
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> Result<Response<MessageStream<v1::FetchStreamResponse>>, Status> {
         let caller = self.caller_of(&request)?;
-        Ok(Response::new(self.operations.fetch_stream(caller, Box::pin(request.into_inner()))))
+        let inbound = all_normalized(request.into_inner());
+        Ok(Response::new(self.operations.fetch_stream(caller, Box::pin(inbound))))
     }
 
     type TailStream = MessageStream<v1::TailResponse>;
@@ -221,7 +235,7 @@ service!(impl ConsumerService {
         request: Request<v1::TailRequest>,
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
         let (caller, warnings) = (self.caller_of(&request)?, ignored::tail(request.get_ref()));
-        let message = self.operations.tail(&caller, request.into_inner()).await?;
+        let message = self.operations.tail(&caller, normalized(request.into_inner())).await?;
         Ok(respond(Answer { message, charge: None }, warnings))
     }
 });
@@ -253,7 +267,8 @@ service!(impl GroupService {
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<MessageStream<v1::SubscribeResponse>>, Status> {
         let caller = self.caller_of(&request)?;
-        Ok(Response::new(self.operations.subscribe(caller, Box::pin(request.into_inner()))))
+        let inbound = all_normalized(request.into_inner());
+        Ok(Response::new(self.operations.subscribe(caller, Box::pin(inbound))))
     }
 });
 

@@ -19,7 +19,7 @@ use thalweg_core::{LeaderEpoch, Offset, TopicId};
 use thalweg_kafka::{Appended, Kind, LogDirectory, Outcome};
 use thalweg_partition::append::{Acks, Write};
 use thalweg_proto::internal::v1 as internal;
-use thalweg_proto::{ApiError, v1};
+use thalweg_proto::{ApiError, item_errors, v1};
 use thalweg_runtime::byte_budget::Charge;
 use tokio::time::Instant;
 
@@ -35,6 +35,8 @@ pub struct Call {
     quota: Option<(Throttle, Use)>,
     fetcher: Arc<Fetcher>,
     charges: Mutex<Vec<Charge>>,
+    /// The first error with each code that an operation has returned.
+    errors: Mutex<Vec<ApiError>>,
 }
 
 impl Call {
@@ -47,7 +49,7 @@ impl Call {
             Kind::Greeting | Kind::Member => None,
         };
         let quota = used.and_then(|used| Some((caller.access.throttle()?, used)));
-        Call { operations, caller, kind, quota, fetcher, charges: Mutex::default() }
+        Call { operations, caller, kind, quota, fetcher, charges: Mutex::default(), errors: Mutex::default() }
     }
 
     /// Waits until the caller's earlier requests are within its quota, and counts this one, which has `len` bytes.
@@ -109,16 +111,38 @@ impl Call {
         self.charges.lock().push(charge);
     }
 
-    fn message<T>(&self, answer: Answer<T>) -> T {
+    /// Takes the errors of the operations. They explain the error codes of the response.
+    pub fn take_errors(&self) -> Vec<ApiError> {
+        std::mem::take(&mut self.errors.lock())
+    }
+
+    fn note(&self, error: &ApiError) {
+        let mut errors = self.errors.lock();
+        if errors.iter().all(|known| known.code != error.code) {
+            errors.push(error.clone());
+        }
+    }
+
+    /// Notes the error of a result, and returns the result.
+    fn noted<T>(&self, result: Result<T, ApiError>) -> Result<T, ApiError> {
+        result.inspect_err(|error| self.note(error))
+    }
+
+    /// The message of an answer. Keeps its charge, and notes its errors.
+    fn message<T: Any>(&self, answer: Result<Answer<T>, ApiError>) -> Result<T, ApiError> {
+        let answer = self.noted(answer)?;
         answer.charge.into_iter().for_each(|charge| self.keep(charge));
-        answer.message
+        for item in item_errors::of(&answer.message) {
+            self.note(&ApiError::from_proto(item.error));
+        }
+        Ok(answer.message)
     }
 }
 
 macro_rules! pass_on {
     ($($name:ident($Request:ident) -> $Answer:ident;)+) => {
         $(fn $name(&self, request: v1::$Request) -> Outcome<'_, v1::$Answer> {
-            Box::pin(async move { Ok(self.message(self.operations.$name(&self.caller, request).await?)) })
+            Box::pin(async move { self.message(self.operations.$name(&self.caller, request).await) })
         })+
     };
 }
@@ -134,7 +158,10 @@ impl thalweg_kafka::Operations for Call {
         let acks = if replicated_within.is_some() { Acks::All } else { Acks::Leader };
         Box::pin(async move {
             let written = self.operations.append(&self.caller, batches, acks).await;
-            written.into_iter().map(|written| Ok(self.appended(written?, replicated_within))).collect()
+            written
+                .into_iter()
+                .map(|written| Ok(self.appended(self.noted(written)?, replicated_within)))
+                .collect()
         })
     }
 
@@ -145,6 +172,9 @@ impl thalweg_kafka::Operations for Call {
                 self.operations.fetch_stored(&self.caller, request, &self.fetcher).await?;
             self.caller.access.charge_read_quota(charge.bytes());
             self.keep(charge);
+            for error in results.partitions.iter().filter_map(|(_, result)| result.as_ref().err()) {
+                self.note(error);
+            }
             Some(results)
         })
     }
@@ -174,7 +204,7 @@ impl thalweg_kafka::Operations for Call {
     }
 
     fn classic_group(&self, call: internal::ClassicCall) -> Outcome<'_, internal::ClassicReply> {
-        Box::pin(async move { Ok(self.message(self.operations.classic_group(&self.caller, call).await?)) })
+        Box::pin(async move { self.message(self.operations.classic_group(&self.caller, call).await) })
     }
 
     fn check_leader(&self, topic: &str, partition: i32) -> Result<(), ApiError> {
@@ -187,7 +217,7 @@ impl thalweg_kafka::Operations for Call {
         step: internal::queue_call::Step,
     ) -> Outcome<'_, internal::QueueReply> {
         let call = internal::QueueCall { group_id, earlier_attempts: 0, step: Some(step) };
-        Box::pin(async move { Ok(self.message(self.operations.share_step(&self.caller, call).await?)) })
+        Box::pin(async move { self.message(self.operations.share_step(&self.caller, call).await) })
     }
 
     fn share_fetch<'a>(
@@ -200,11 +230,11 @@ impl thalweg_kafka::Operations for Call {
                 tokio::time::sleep(SHARE_FETCH_PAUSE).await;
                 return Ok((0, Vec::new()));
             }
-            let mut delivered = self.operations.share_fetch(&self.caller, group, wanted).await?;
-            let locked = (delivered.lock_duration_ms, delivered.take_batches());
-            self.caller.access.charge_read_quota(delivered.charge.bytes());
-            self.keep(delivered.charge);
-            Ok(locked)
+            let answer = self.operations.share_fetch(&self.caller, group, wanted).await;
+            if let Ok(Answer { charge: Some(charge), .. }) = &answer {
+                self.caller.access.charge_read_quota(charge.bytes());
+            }
+            self.message(answer)
         })
     }
 
@@ -269,7 +299,9 @@ impl thalweg_kafka::Operations for Call {
         transaction: (&'a str, i64, i16),
         partitions: &'a [(&'a str, i32)],
     ) -> Outcome<'a, Vec<Result<(), ApiError>>> {
-        Box::pin(self.operations.add_to_transaction(&self.caller, transaction, partitions))
+        Box::pin(async move {
+            self.noted(self.operations.add_to_transaction(&self.caller, transaction, partitions).await)
+        })
     }
 
     fn append_in_transaction<'a>(
@@ -279,7 +311,7 @@ impl thalweg_kafka::Operations for Call {
     ) -> BoxFuture<'a, Vec<Result<Appended, ApiError>>> {
         Box::pin(async move {
             let written = self.operations.append_in_transaction(&self.caller, write).await;
-            written.into_iter().map(|written| Ok(self.appended(written?, Some(within)))).collect()
+            written.into_iter().map(|written| Ok(self.appended(self.noted(written)?, Some(within)))).collect()
         })
     }
 
@@ -289,8 +321,7 @@ impl thalweg_kafka::Operations for Call {
         only_verifies: bool,
     ) -> Outcome<'_, v1::AddOffsetsResponse> {
         Box::pin(async move {
-            Ok(self
-                .message(self.operations.add_offsets_in_epoch(&self.caller, request, only_verifies).await?))
+            self.message(self.operations.add_offsets_in_epoch(&self.caller, request, only_verifies).await)
         })
     }
 
@@ -315,7 +346,7 @@ impl thalweg_kafka::Operations for Call {
     }
 
     fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
-        self.caller.access.check(operation, resource)
+        self.noted(self.caller.access.check(operation, resource))
     }
 
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {

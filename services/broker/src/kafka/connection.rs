@@ -10,6 +10,7 @@ use super::login::Login;
 use super::socket::{self, Outgoing};
 use crate::access::{Caller, ClientAccess, Protocol};
 use crate::kafka::metrics::KafkaMetrics;
+use crate::operations::measure::{Measurement, worst};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use std::collections::VecDeque;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_cluster_logs::Fetcher;
-use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
+use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Response, Session};
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_runtime::server::Accepted;
 use tokio::io::AsyncRead;
@@ -53,6 +54,7 @@ impl From<ProtocolError> for End {
 struct Begun {
     api: &'static str,
     since: Instant,
+    measurement: Measurement,
     answer: Answering,
     held: Held,
 }
@@ -102,6 +104,7 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
         End::Protocol(error) if port.warnings.is_due() => {
             tracing::warn!(?remote, %error, "a connection to the port for Kafka's protocol is closed");
         }
+        End::Protocol(error) => tracing::debug!(?remote, %error, "a connection for Kafka's protocol ends"),
         end => tracing::debug!(?remote, ?end, "a connection for Kafka's protocol ends"),
     }
 }
@@ -118,14 +121,24 @@ async fn begin_all(
     let (mut frames, mut session) = (Frames::new(port, from), Session::new(Arc::clone(&port.settings)));
     let in_flight = ByteBudget::new(port.in_flight_bytes);
     let mut earlier: Option<oneshot::Receiver<()>> = None;
+    let address = login.address;
+    let measure = |api: Option<&str>| port.operations.requests().begin(Protocol::Kafka, api, address);
     loop {
         in_flight.room().await;
         // Reading on while a request waits shows when the peer closes the connection.
-        let head = frames.head(&session, || in_flight.used() > 0).await?;
+        let head = frames.head(&session, || in_flight.used() > 0).await;
+        if let Err(End::Protocol(error)) = &head {
+            count_refusal(&measure(frames.api_name()), None, error);
+        }
+        let head = head?;
+        let measurement = measure(Some(head.name));
         let since = Instant::now();
         let mut call = None;
         if head.kind != Kind::Greeting {
-            let access = login.access().await?.for_call(format_args!("kafka/{}", head.name));
+            let access =
+                login.access().await.inspect_err(|error| count_refusal(&measurement, None, error))?;
+            measurement.identify(&access);
+            let access = access.for_call(format_args!("kafka/{}", head.name));
             let caller = Caller { protocol: Protocol::Kafka, ..Caller::client(access, login.address, None) };
             call = Some(Arc::new(Call::new(
                 Arc::clone(&port.operations),
@@ -152,12 +165,15 @@ async fn begin_all(
         let frame = read_frame(port, &mut frames, head).await?;
         ends_with_connection.store(head.ends_with_connection, Ordering::Relaxed);
         let bytes = in_flight.charge(frame.len());
+        let refused = |error: &ProtocolError| count_refusal(&measurement, call.as_deref(), error);
         let (answer, refusal) = match &call {
-            Some(call) => (session.begin(frame, Arc::<Call>::clone(call)).await?, None),
+            Some(call) => (session.begin(frame, Arc::<Call>::clone(call)).await.inspect_err(refused)?, None),
             None => {
-                let Greeted { response, refusal } =
-                    session.greet(frame, &mut login, port.operations.has_shared_epochs()).await?;
-                (std::future::ready(Ok(response)).boxed(), refusal)
+                let Greeted { response, refusal } = session
+                    .greet(frame, &mut login, port.operations.has_shared_epochs())
+                    .await
+                    .inspect_err(refused)?;
+                (std::future::ready(Ok(response)).boxed(), refusal.inspect(refused))
             }
         };
         let mut answered = None;
@@ -166,9 +182,24 @@ async fn begin_all(
             (answered, earlier) = (Some(sender), Some(receiver));
         }
         let held = Held { call, _bytes: bytes, _answered: answered };
-        slot.send(Begun { api: head.name, since, answer, held });
+        slot.send(Begun { api: head.name, since, measurement, answer, held });
         refusal.map_or(Ok(()), Err)?;
     }
+}
+
+/// Counts a request that ends its connection.
+fn count_refusal(measurement: &Measurement, call: Option<&Call>, error: &ProtocolError) {
+    let causes = call.map(Call::take_errors).unwrap_or_default();
+    measurement.end(worst(error.errors(&causes)).as_ref());
+}
+
+/// Counts a request that has a response.
+fn count_answer(measurement: &Measurement, call: Option<&Call>, response: &Response) {
+    if response.failures.is_empty() {
+        return measurement.end(None);
+    }
+    let causes = call.map(Call::take_errors).unwrap_or_default();
+    measurement.end(worst(response.failures.errors(&causes)).as_ref());
 }
 
 /// Reads the rest of a request, when the broker has room for it.
@@ -199,17 +230,20 @@ async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>, metrics:
     let mut unsent = Unsent::default();
     let answering = async {
         loop {
-            let Some(Begun { api, since, answer, held }) =
+            let Some(Begun { api, since, measurement, answer, held }) =
                 unsent.send_unless_ready(&mut to, begun.recv()).await?
             else {
                 return Ok(());
             };
-            let response = unsent.send_unless_ready(&mut to, answer).await??;
+            let response = unsent.send_unless_ready(&mut to, answer).await?;
+            let call = held.call.as_deref();
+            let response = response.inspect_err(|error| count_refusal(&measurement, call, error))?;
+            count_answer(&measurement, call, &response);
             metrics.answered(api, since.elapsed());
-            if let Some(call) = &held.call {
-                call.count_response(response.iter().map(Bytes::len).sum());
+            if let Some(call) = call {
+                call.count_response(response.pieces.iter().map(Bytes::len).sum());
             }
-            unsent.pieces.extend(response);
+            unsent.pieces.extend(response.pieces);
             unsent.held.push(held);
         }
     };

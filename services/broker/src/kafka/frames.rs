@@ -63,6 +63,11 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
         }
     }
 
+    /// The API of the request whose first bytes have arrived, if it is known.
+    pub fn api_name(&self) -> Option<&'static str> {
+        thalweg_kafka::api_name(&self.buffer)
+    }
+
     /// Returns when the peer has closed the connection, if that shows within [`SMALL_BYTES`].
     pub async fn closed(&mut self) {
         while self.buffer.len() < SMALL_BYTES {

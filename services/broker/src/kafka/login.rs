@@ -86,7 +86,9 @@ impl<'a> Login<'a> {
             ),
         };
         let access = self.port.operations.access_control().authenticate(shown, self.address, PATH).await;
-        access.and_then(|access| self.admit(access)).map_err(|error| ProtocolError::Login(error.message))
+        access
+            .and_then(|access| self.admit(access))
+            .map_err(|error| ProtocolError::LoginRefused(error.into()))
     }
 
     /// Gives these rights to the connection.

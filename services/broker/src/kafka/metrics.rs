@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use thalweg_kafka::APIS;
 use thalweg_runtime::observe::{Family, Histogram, Samples, Source};
+use thalweg_runtime::server::Refusals;
 
 pub(crate) static CONNECTIONS: Family =
     Family::gauge("thalweg_kafka_connections", "Connections with Kafka's protocol that are open.", &[]);
@@ -17,6 +18,8 @@ pub(crate) static DURATION: Family = Family::histogram(
 /// Counts the connections and requests of all of a broker's ports for Kafka's protocol, without locks.
 pub(crate) struct KafkaMetrics {
     connections: AtomicU64,
+    /// The connections that a limit has refused.
+    pub(super) refusals: Refusals,
     /// By the name of the API.
     durations: BTreeMap<&'static str, Histogram>,
 }
@@ -24,7 +27,7 @@ pub(crate) struct KafkaMetrics {
 impl Default for KafkaMetrics {
     fn default() -> KafkaMetrics {
         let durations = APIS.iter().map(|api| (api.name(), Histogram::default())).collect();
-        KafkaMetrics { connections: AtomicU64::new(0), durations }
+        KafkaMetrics { connections: AtomicU64::new(0), refusals: Refusals::default(), durations }
     }
 }
 
@@ -55,6 +58,7 @@ impl Drop for OpenConnection<'_> {
 impl Source for KafkaMetrics {
     fn collect(&self, samples: &mut Samples<'_>) {
         samples.count(&CONNECTIONS, &[], self.connections.load(Ordering::Relaxed));
+        self.refusals.report("kafka", samples);
         for (api, durations) in &self.durations {
             let durations = durations.snapshot();
             if durations.count() > 0 {

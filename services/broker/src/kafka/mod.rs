@@ -68,6 +68,6 @@ impl KafkaPort {
             let port = Arc::clone(&port);
             move |accepted| connection::serve(Arc::clone(&port), accepted)
         };
-        serve_connections(incoming, &port.server, &port.shutdown, serve).await;
+        serve_connections(incoming, &port.server, &port.metrics.refusals, &port.shutdown, serve).await;
     }
 }

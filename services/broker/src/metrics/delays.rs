@@ -20,6 +20,11 @@ pub(super) static LATENESS: Family = Family::gauge(
     "The longest time for which one of these records has been due without being appended.",
     &["topic"],
 );
+pub(super) static LIMIT_RATIO: Family = Family::gauge(
+    "thalweg_delayed_limit_ratio",
+    "The used share of the nearest limit: delay.max.records or delay.max.bytes of a partition, or the memory of its shard. At 1, delayed writes are refused.",
+    &["topic"],
+);
 pub(super) static DELIVERED: Family = Family::counter(
     "thalweg_delayed_delivered_records_total",
     "Delayed records that this broker's shards have delivered.",
@@ -39,6 +44,9 @@ pub(super) fn report(delays: &Delays, samples: &mut Samples<'_>) {
         samples.count(&BYTES, topic, counts.bytes);
         samples.count(&UNDELIVERABLE, topic, counts.undeliverable_records);
         samples.number(&LATENESS, topic, counts.lateness_ms as f64 / 1e3);
+    }
+    for (topic, ratio) in delays.recent_limit_ratios() {
+        samples.number(&LIMIT_RATIO, &[topic.as_str()], ratio);
     }
     samples.count(&DELIVERED, &[], delays.delivered());
     samples.count(&CANCELLED, &[], delays.cancelled());

@@ -8,12 +8,13 @@ mod tier;
 mod transactions;
 
 use crate::kafka;
+use crate::operations::measure;
 use crate::parts::Parts;
 use compaction::Compacted;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use thalweg_core::Timestamp;
+use thalweg_core::{Timestamp, TopicName};
 use thalweg_partition::DirState;
 use thalweg_partition::engine::CrossRackBytes;
 use thalweg_partition::problems::ProblemKind;
@@ -37,11 +38,16 @@ static BYTES_IN: Family = Family::counter(
 );
 static RECORDS_OUT: Family = Family::counter(
     "thalweg_topic_records_out_total",
-    "Records that consumers read; all of a batch, even if they wanted only its end.",
+    "Records that this broker has sent to its consumers and workers, from any replica. A consumer of batches gets whole batches.",
     &["topic"],
 );
 static BYTES_OUT: Family =
-    Family::counter("thalweg_topic_bytes_out_total", "Bytes of records that consumers read.", &["topic"]);
+    Family::counter("thalweg_topic_bytes_out_total", "Bytes of these records, as sent.", &["topic"]);
+static BYTES_READ: Family = Family::counter(
+    "thalweg_log_read_bytes_total",
+    "Bytes that were read from the replicas on this broker for consumers, queues and searches.",
+    &["topic"],
+);
 static LOG_BYTES: Family = Family::gauge("thalweg_log_size_bytes", "Bytes in segment files.", &["topic"]);
 static SEGMENTS: Family = Family::gauge("thalweg_log_segments", "Segments.", &["topic"]);
 static REPLICATED_IN: Family =
@@ -165,11 +171,16 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 66] = [
+pub static FAMILIES: [&Family; 73] = [
+    &measure::REQUESTS,
+    &measure::ERRORS,
+    &measure::OUTCOMES,
+    &measure::DURATION,
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
     &BYTES_OUT,
+    &BYTES_READ,
     &LOG_BYTES,
     &SEGMENTS,
     &compaction::DIRTY_BYTES,
@@ -182,6 +193,7 @@ pub static FAMILIES: [&Family; 66] = [
     &tier::LAG_BYTES,
     &tier::LAG_SECONDS,
     &tier::UPLOADED,
+    &tier::DOWNLOADED,
     &tier::FAILURES,
     &tier::CACHE,
     &transactions::MARKERS,
@@ -191,6 +203,7 @@ pub static FAMILIES: [&Family; 66] = [
     &delays::BYTES,
     &delays::UNDELIVERABLE,
     &delays::LATENESS,
+    &delays::LIMIT_RATIO,
     &delays::DELIVERED,
     &delays::CANCELLED,
     &schemas::SCHEMAS,
@@ -251,6 +264,7 @@ struct Topic {
     bytes_in: u64,
     records_out: u64,
     bytes_out: u64,
+    bytes_read: u64,
     log_bytes: u64,
     segments: u64,
     /// Only for a compacted topic.
@@ -278,8 +292,7 @@ impl Topic {
         let (traffic, log) = (partition.traffic(), partition.log());
         self.records_in += traffic.records_in();
         self.bytes_in += traffic.bytes_in();
-        self.records_out += traffic.records_out();
-        self.bytes_out += traffic.bytes_out();
+        self.bytes_read += traffic.bytes_read();
         self.log_bytes += log.size_bytes();
         self.segments += log.segment_count() as u64;
         if log.config().cleanup_compact {
@@ -298,6 +311,7 @@ impl Topic {
         samples.count(&BYTES_IN, &[name], self.bytes_in);
         samples.count(&RECORDS_OUT, &[name], self.records_out);
         samples.count(&BYTES_OUT, &[name], self.bytes_out);
+        samples.count(&BYTES_READ, &[name], self.bytes_read);
         samples.count(&LOG_BYTES, &[name], self.log_bytes);
         samples.count(&SEGMENTS, &[name], self.segments);
         if let Some(compacted) = &self.compacted {
@@ -342,26 +356,51 @@ impl Totals {
     }
 }
 
+/// The first [`MAX_TOPICS`] topics by their names, and the sum of the others.
+#[derive(Default)]
+struct Topics {
+    named: BTreeMap<TopicName, Topic>,
+    others: Topic,
+}
+
+impl Topics {
+    fn entry(&mut self, name: &TopicName) -> &mut Topic {
+        if self.named.len() < MAX_TOPICS || self.named.contains_key(name) {
+            self.named.entry(name.clone()).or_default()
+        } else {
+            &mut self.others
+        }
+    }
+}
+
+/// Reports the topics that have a replica or readers on this broker.
+fn report_topics(parts: &Parts, samples: &mut Samples<'_>) {
+    let mut topics = Topics::default();
+    let mut totals = Totals::default();
+    let now = parts.engine.clock.steady();
+    for partition in parts.engine.replicas.served() {
+        totals.add(&partition);
+        topics.entry(&partition.topic_partition().topic).add(&partition, now);
+    }
+    let image = parts.engine.metadata.snapshot();
+    for (id, volume) in parts.local.deliveries.by_topic() {
+        let Some(known) = image.topic_by_id(id) else { continue };
+        let topic = topics.entry(&known.name);
+        topic.records_out += volume.records;
+        topic.bytes_out += volume.bytes;
+    }
+    topics.named.iter().for_each(|(name, topic)| topic.report(name.as_str(), samples));
+    if topics.named.len() == MAX_TOPICS {
+        topics.others.report(OTHER_TOPICS, samples);
+    }
+    totals.report(samples);
+}
+
 impl Source for BrokerSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         let Some(parts) = self.parts.upgrade() else { return };
-        let (mut topics, mut others, mut totals) = (BTreeMap::new(), Topic::default(), Totals::default());
-        let now = parts.engine.clock.steady();
-        for partition in parts.engine.replicas.served() {
-            totals.add(&partition);
-            let name = &partition.topic_partition().topic;
-            if topics.len() < MAX_TOPICS || topics.contains_key(name) {
-                topics.entry(name.clone()).or_insert_with(Topic::default).add(&partition, now);
-            } else {
-                others.add(&partition, now);
-            }
-        }
-        let is_full = topics.len() == MAX_TOPICS;
-        topics.iter().for_each(|(name, topic)| topic.report(name.as_str(), samples));
-        if is_full {
-            others.report(OTHER_TOPICS, samples);
-        }
-        totals.report(samples);
+        report_topics(&parts, samples);
+        parts.operations.requests().collect(samples);
         let CrossRackBytes { read, replication, forwarded_writes } = &parts.engine.cross_rack;
         for (traffic, bytes) in
             [("read", read), ("replication", replication), ("forwarded_write", forwarded_writes)]

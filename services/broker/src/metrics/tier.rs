@@ -26,6 +26,11 @@ pub(super) static UPLOADED: Family = Family::counter(
     "Bytes of batches that this broker has uploaded.",
     &[],
 );
+pub(super) static DOWNLOADED: Family = Family::counter(
+    "thalweg_store_downloaded_bytes_total",
+    "Bytes of records and indexes that this broker has downloaded for readers.",
+    &[],
+);
 pub(super) static FAILURES: Family = Family::counter(
     "thalweg_store_failures_total",
     "Reads, uploads and other work with the object store that have failed.",
@@ -63,6 +68,7 @@ impl InStore {
 /// Reports the counters of the store.
 pub(super) fn report(store: &BrokerTier, samples: &mut Samples<'_>) {
     samples.count(&UPLOADED, &[], store.counts().uploaded_bytes.load(Ordering::Relaxed));
+    samples.count(&DOWNLOADED, &[], store.reads().downloaded_bytes());
     samples.count(&FAILURES, &[], store.counts().failures.load(Ordering::Relaxed));
     samples.count(&CACHE, &[], store.reads().memory_bytes() as u64);
 }

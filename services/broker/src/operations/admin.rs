@@ -4,9 +4,11 @@
 use super::{describe, reassignments};
 use crate::access::{Caller, Source};
 use crate::controller::ControllerLink;
+use crate::health::durability::{self, Durability};
 use std::sync::Arc;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_core::access::{Operation, Resource};
+use thalweg_core::metadata::MetadataImage;
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::{ApiError, v1};
 use thalweg_tiering::Tiering;
@@ -36,20 +38,27 @@ impl Admin {
         request.topics.iter_mut().try_for_each(|topic| self.tiering.apply_default(&mut topic.configs))?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let mut answer = self.controller.create_topics(request, time_left(until)).await?;
+        let mut answer = self.controller.create_topics(request.clone(), time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
             self.pause_after_topics(answer.results.len(), until).await;
+        }
+        let image = self.local.engine.metadata.image();
+        for (result, wanted) in answer.results.iter_mut().zip(&request.topics) {
+            if result.error.is_some() {
+                continue;
+            }
+            result.warnings =
+                Durability::of_new(&image, wanted, result.replication_factor).warnings(&result.name);
             // Describe the topics as they are at this moment: the leaders may have been elected after the
             // controller's answer.
-            let image = self.local.engine.metadata.image();
-            for result in &mut answer.results {
-                if result.error.is_none()
-                    && let Some(topic) = image.topic(&result.name)
-                {
-                    result.topic = Some(describe::topic(topic));
-                }
+            if !check_only && let Some(topic) = image.topic(&result.name) {
+                result.topic =
+                    Some(v1::Topic { warnings: result.warnings.clone(), ..describe::topic(topic) });
             }
+        }
+        if !check_only {
+            durability::log(answer.results.iter().flat_map(|result| &result.warnings));
         }
         Ok(answer)
     }
@@ -91,7 +100,11 @@ impl Admin {
         {
             return Err(unknown_topic(name));
         }
-        Ok(v1::DescribeTopicsResponse { results: describe::topics(&image, &names)? })
+        let mut results = describe::topics(&image, &names)?;
+        for topic in results.iter_mut().filter_map(|result| result.topic.as_mut()) {
+            add_warnings(&image, topic);
+        }
+        Ok(v1::DescribeTopicsResponse { results })
     }
 
     pub async fn create_partitions(
@@ -109,6 +122,9 @@ impl Admin {
             {
                 *topic = describe::topic(now);
             }
+        }
+        if let Some(topic) = &mut answer.topic {
+            add_warnings(&self.local.engine.metadata.image(), topic);
         }
         Ok(answer)
     }
@@ -129,9 +145,16 @@ impl Admin {
         self.tiering.check_settings(&request.set, "set")?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
-        let answer = self.controller.alter_configs(request, time_left(until)).await?;
+        let mut answer = self.controller.alter_configs(request.clone(), time_left(until)).await?;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
+        }
+        let image = self.local.engine.metadata.image();
+        if let Some(topic) = image.topic(&request.topic) {
+            answer.warnings = Durability::of(&image, topic).after(&request).warnings(&request.topic);
+        }
+        if !check_only {
+            durability::log(answer.warnings.iter());
         }
         Ok(answer)
     }
@@ -244,5 +267,12 @@ impl Admin {
         // The version is 0 if the upgrade was only checked.
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
+    }
+}
+
+/// Adds the warnings about a topic's durability to its description.
+fn add_warnings(image: &MetadataImage, described: &mut v1::Topic) {
+    if let Some(topic) = image.topic(&described.name) {
+        described.warnings = Durability::of(image, topic).warnings(&described.name);
     }
 }

@@ -3,6 +3,7 @@
 use super::describe;
 use crate::access::{Access, Caller, filter_metadata};
 use crate::controller::ControllerLink;
+use crate::health::durability::TopicsAtRisk;
 use crate::health::problems;
 use crate::health::warnings::SecurityWarnings;
 use futures_util::{StreamExt, future, stream};
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_cluster_logs::stream::{MessageStream, Stopping};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_partition::errors;
@@ -34,6 +36,7 @@ pub struct Cluster {
     pub(super) local: Arc<LocalBroker>,
     pub(super) controller: Arc<ControllerLink>,
     pub(super) warnings: Arc<SecurityWarnings>,
+    pub(super) topics_at_risk: TopicsAtRisk,
 }
 
 impl Cluster {
@@ -46,6 +49,7 @@ impl Cluster {
         let within = local.config.intervals.controller_call;
         let within = caller.deadline.map_or(within, |deadline| within.min(time_left(deadline)));
         let mut answer = describe::cluster(&local.engine.metadata.image());
+        answer.durability_warnings = self.durability_warnings(&caller.access);
         // Both calls can wait for processes that no longer run, so they run concurrently.
         let problems = problems(local, &self.warnings, Instant::now() + within.min(PROBLEMS_TIMEOUT));
         let (quorum, problems) = tokio::join!(self.controller.describe_quorum(within), problems);
@@ -62,6 +66,18 @@ impl Cluster {
             Err(error) => tracing::warn!(%error, "the controllers could not be reached"),
         }
         Ok(answer)
+    }
+
+    fn durability_warnings(&self, access: &Access) -> Vec<v1::DurabilityWarning> {
+        if !access.may(Operation::Describe, Resource::CLUSTER) {
+            return Vec::new();
+        }
+        let image = self.local.engine.metadata.image();
+        let may_see = |name: &str| {
+            access.may(Operation::Describe, Resource::topic(name))
+                || image.topic(name).is_some_and(|topic| topic.internal)
+        };
+        self.topics_at_risk.warnings(&image, may_see)
     }
 
     pub async fn describe_broker(

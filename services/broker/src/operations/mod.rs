@@ -9,9 +9,13 @@ mod admin;
 mod cluster;
 mod connections;
 mod deleted_topics;
+mod delivered;
 mod describe;
 mod login;
+pub mod measure;
+mod messages;
 mod queues;
+mod reads;
 mod reassignments;
 mod set_aside;
 mod shared_epoch;
@@ -22,11 +26,12 @@ pub mod usage;
 mod users;
 
 use crate::access::{
-    AccessControl, AnyRequest, Caller, CheckedRequest, ClientAccess, FilteredAnswer, Passwords,
+    AccessControl, AnyRequest, Caller, CheckedRequest, ClientAccess, FilteredAnswer, Passwords, Protocol,
 };
 use crate::controller::ControllerLink;
 use crate::features::Features;
 use crate::health::warnings::SecurityWarnings;
+use measure::Requests;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
@@ -56,6 +61,7 @@ pub struct Operations {
     delays: Arc<Delays>,
     groups: Arc<Groups>,
     queues: Arc<Queues>,
+    requests: Arc<Requests>,
     schemas: Arc<Schemas>,
     searches: Arc<Searches>,
     tiering: Arc<Tiering>,
@@ -95,6 +101,9 @@ impl Operations {
     ) -> Operations {
         let Features { logs, transactions, schemas, delays, groups, queues, searches, tiering, .. } =
             features;
+        let requests = Arc::new(Requests::default());
+        let without_acks = requests.meter(Protocol::Grpc, Some("Produce"), None);
+        local.on_refusal_without_acks(Box::new(move |error| without_acks.count_failure(error)));
         Operations {
             local: Arc::clone(local),
             controller: Arc::clone(controller),
@@ -107,6 +116,7 @@ impl Operations {
                 local: Arc::clone(local),
                 controller: Arc::clone(controller),
                 warnings,
+                topics_at_risk: Default::default(),
             },
             users: users::Users {
                 local: Arc::clone(local),
@@ -119,6 +129,7 @@ impl Operations {
             delays,
             groups,
             queues,
+            requests,
             schemas,
             searches,
             tiering,
@@ -129,6 +140,11 @@ impl Operations {
     /// Turns credentials into rights.
     pub fn access_control(&self) -> &Arc<AccessControl> {
         &self.users.access
+    }
+
+    /// Measures the requests of all front ends.
+    pub fn requests(&self) -> &Arc<Requests> {
+        &self.requests
     }
 
     /// How this broker traces calls.

@@ -1,11 +1,13 @@
 //! The operations of Kafka's share consumers.
 
+use super::delivered::DeliveryCounter;
 use super::{Answer, Operations, checked};
 use crate::access::{Caller, CheckedRequest};
+use bytes::Bytes;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
-use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, QueueCall, QueueReply};
-use thalweg_queues::{Delivered, LeaveGuard};
+use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, LockedRecords, QueueCall, QueueReply};
+use thalweg_queues::LeaveGuard;
 
 impl Operations {
     /// Checks that this broker leads a partition.
@@ -18,22 +20,28 @@ impl Operations {
         checked(caller, "share_step", call, |call| self.queues.share_step(caller, call)).await
     }
 
-    /// Locks records, and reads their batches.
+    /// Locks records, and reads their batches. The answer begins with the duration of the locks, in milliseconds.
     pub async fn share_fetch(
         &self,
         caller: &Caller,
         group: &str,
         wanted: LockRecords,
-    ) -> Result<Delivered, ApiError> {
+    ) -> Result<Answer<(u32, Vec<(LockedRecords, Bytes)>)>, ApiError> {
         let call = QueueCall {
             group_id: group.to_owned(),
             earlier_attempts: 0,
             step: Some(Step::Lock(wanted.clone())),
         };
         call.check(&caller.access)?;
-        let delivered = self.queues.share_fetch(caller, group, wanted).await?;
+        let mut delivered = self.queues.share_fetch(caller, group, wanted).await?;
         // The caller may have lost a right while it waited.
-        call.check(&caller.access).map(|()| delivered)
+        call.check(&caller.access)?;
+        let partitions = delivered.take_batches();
+        let counter = DeliveryCounter::new(&self.local, caller);
+        for (locked, batches) in &partitions {
+            counter.locked(locked, batches);
+        }
+        Ok(Answer { message: (delivered.lock_duration_ms, partitions), charge: Some(delivered.charge) })
     }
 
     /// A guard that ends the locks of a session when it is dropped. It needs no right, because nobody can guess the

@@ -1,6 +1,7 @@
 //! The operations on batches as they are stored, for clients that call the leader of each partition themselves.
 
 use super::Operations;
+use super::delivered::DeliveryCounter;
 use crate::access::Caller;
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,7 +150,9 @@ impl Operations {
         request: StoredFetch,
         fetcher: &Fetcher,
     ) -> Option<(StoredAnswer<ApiError>, Charge)> {
-        fetcher.fetch(&self.local, caller, request).await
+        let (answer, charge) = fetcher.fetch(&self.local, caller, request).await?;
+        DeliveryCounter::new(&self.local, caller).stored(&answer);
+        Some((answer, charge))
     }
 
     /// Does the background work of a connection's reads. Never returns.

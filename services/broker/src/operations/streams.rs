@@ -1,8 +1,9 @@
 //! The operations that answer with a stream. If they also read a stream, they check each of its messages.
 
 use super::Operations;
+use super::delivered::DeliveryCounter;
 use crate::access::{Caller, CheckedRequest, Source, check_assignments, check_member};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_proto::{ApiError, v1};
@@ -14,7 +15,7 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> MessageStream<v1::ProduceStreamResponse> {
-        self.logs.produce_stream(caller, inbound)
+        self.measure_writes(&caller, inbound, |inbound| self.logs.produce_stream(caller.clone(), inbound))
     }
 
     /// Reads the partitions that a stream of requests assigns.
@@ -25,9 +26,12 @@ impl Operations {
     ) -> MessageStream<v1::FetchStreamResponse> {
         let logs = Arc::clone(&self.logs);
         match caller.source {
-            Source::Client => Box::pin(check_assignments(caller.access, inbound, move |allowed| {
-                logs.fetch_stream(Source::Client, Box::pin(allowed))
-            })),
+            Source::Client => {
+                let messages = check_assignments(caller.access.clone(), inbound, move |allowed| {
+                    logs.fetch_stream(Source::Client, Box::pin(allowed))
+                });
+                self.measure_reads(&caller, messages.boxed())
+            }
             source @ Source::Server { .. } => logs.fetch_stream(source, inbound),
         }
     }
@@ -39,7 +43,10 @@ impl Operations {
         request: v1::TailRequest,
     ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
         request.check(&caller.access)?;
-        self.logs.tail(caller, request).await
+        let topic = request.topic.clone();
+        let counter = DeliveryCounter::new(&self.local, caller);
+        let messages = self.logs.tail(caller, request).await?;
+        Ok(messages.inspect_ok(move |message| counter.records(&topic, &message.records)).boxed())
     }
 
     /// Serves one member of a group.
@@ -49,9 +56,12 @@ impl Operations {
         inbound: MessageStream<v1::SubscribeRequest>,
     ) -> MessageStream<v1::SubscribeResponse> {
         // The stream's deadline does not shorten its calls to the coordinator.
-        let (groups, caller) = (Arc::clone(&self.groups), Caller { deadline: None, ..caller });
-        check_member(caller.access.clone(), inbound, move |checked| groups.subscribe(caller, checked.boxed()))
-            .boxed()
+        let member = Caller { deadline: None, ..caller.clone() };
+        let groups = Arc::clone(&self.groups);
+        let messages = check_member(caller.access.clone(), inbound, move |checked| {
+            groups.subscribe(member, checked.boxed())
+        });
+        self.measure_reads(&caller, messages.boxed())
     }
 
     /// Serves one worker of a queue.
@@ -60,7 +70,8 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::WorkRequest>,
     ) -> MessageStream<v1::WorkResponse> {
-        Arc::clone(&self.queues).work(Caller { deadline: None, ..caller }, inbound, CheckedRequest::check)
+        let worker = Caller { deadline: None, ..caller.clone() };
+        self.measure_reads(&caller, Arc::clone(&self.queues).work(worker, inbound, CheckedRequest::check))
     }
 
     /// Follows the changes of brokers and topics.

@@ -11,7 +11,6 @@ use thalweg_groups::Groups;
 use thalweg_proto::v1;
 use thalweg_queues::Queues;
 use thalweg_registry::Schemas;
-use thalweg_search::Searches;
 use thalweg_tiering::Tiering;
 use thalweg_transactions::Transactions;
 
@@ -88,8 +87,6 @@ operations! {
     produce(ProduceRequest) -> ProduceResponse, logs: ClusterLogs::produce;
     init_producer(InitProducerRequest) -> InitProducerResponse, transactions: Transactions::init_producer;
 
-    fetch(FetchRequest) -> FetchResponse, logs: ClusterLogs::fetch;
-    search(SearchRequest) -> SearchResponse, searches: Searches::search;
     list_offsets(ListOffsetsRequest) -> ListOffsetsResponse, logs: ClusterLogs::list_offsets;
 
     add_offsets(AddOffsetsRequest) -> AddOffsetsResponse, groups: Groups::add_offsets;
@@ -101,7 +98,6 @@ operations! {
     describe_producers(DescribeProducersRequest) -> DescribeProducersResponse, transactions: Transactions::describe_producers;
 
     join(JoinRequest) -> JoinResponse, groups: Groups::join;
-    poll(PollRequest) -> PollResponse, groups: Groups::poll;
     heartbeat(HeartbeatRequest) -> HeartbeatResponse, groups: Groups::heartbeat;
     leave(LeaveRequest) -> LeaveResponse, groups: Groups::leave;
     commit_offsets(CommitOffsetsRequest) -> CommitOffsetsResponse, groups: Groups::commit_offsets;
@@ -112,7 +108,6 @@ operations! {
     delete_offsets(DeleteOffsetsRequest) -> DeleteOffsetsResponse, groups: Groups::delete_offsets;
     reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, groups: Groups::reset_offsets;
 
-    receive(ReceiveRequest) -> ReceiveResponse, queues: Queues::receive;
     settle(SettleRequest) -> SettleResponse, queues: Queues::settle;
     configure_queue(ConfigureQueueRequest) -> ConfigureQueueResponse, queues: Queues::configure_queue;
     describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: Queues::describe_queue;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::LocalBroker;
+use thalweg_cluster_logs::local::deliveries::Volume;
 use thalweg_core::{BrokerId, Timestamp};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
@@ -75,7 +76,8 @@ pub async fn of_broker(
     measured.await.map_err(|error| errors::internal("the usage could not be measured", error))
 }
 
-/// The usage of each of these topics that has a replica here, and that of all topics that are not internal.
+/// The usage of each of these topics that has a replica or readers here, and that of all topics that are not
+/// internal.
 fn count(local: &LocalBroker, names: &[String]) -> (Vec<v1::Usage>, v1::Usage) {
     let mut topics: BTreeMap<&str, Option<v1::Usage>> =
         names.iter().map(|name| (name.as_str(), None)).collect();
@@ -94,18 +96,33 @@ fn count(local: &LocalBroker, names: &[String]) -> (Vec<v1::Usage>, v1::Usage) {
             add(&mut total, &partition, now);
         }
     }
+    for (id, volume) in local.deliveries.by_topic() {
+        let Some(topic) = image.topic_by_id(id) else { continue };
+        if let Some(usage) = topics.get_mut(topic.name.as_str()) {
+            let usage = usage
+                .get_or_insert_with(|| v1::Usage { topic: topic.name.to_string(), ..Default::default() });
+            add_delivered(usage, volume);
+        }
+        if !topic.internal {
+            add_delivered(&mut total, volume);
+        }
+    }
     (topics.into_values().flatten().collect(), total)
+}
+
+fn add_delivered(usage: &mut v1::Usage, volume: Volume) {
+    usage.records_out += volume.records;
+    usage.bytes_out += volume.bytes;
 }
 
 fn add(usage: &mut v1::Usage, partition: &Partition, now: Timestamp) {
     let (traffic, log) = (partition.traffic(), partition.log());
     usage.records_in += traffic.records_in();
     usage.bytes_in += traffic.bytes_in();
-    usage.records_out += traffic.records_out();
-    usage.bytes_out += traffic.bytes_out();
     if partition.leading().is_some() {
         usage.led_partitions += 1;
         usage.log_bytes += log.size_bytes();
+        *usage.total_bytes.get_or_insert(0) += partition.total_bytes();
         usage.offsets += u64::try_from(log.high_watermark().get() - partition.log_start().get()).unwrap_or(0);
         usage.remote_bytes += partition.tier_state().map_or(0, |tier| tier.bytes);
         if let Some(lag) = partition.upload_lag(now) {

@@ -60,7 +60,16 @@ impl Topics {
             let error = note(outcome, &mut metadata_version, single)?;
             let topic = if error.is_none() { self.topic(&name) } else { None };
             let (partition_count, replication_factor) = if error.is_none() { counts } else { (0, 0) };
-            results.push(v1::CreateTopicResult { name, topic, error, partition_count, replication_factor });
+            // The broker adds the warnings.
+            let warnings = Vec::new();
+            results.push(v1::CreateTopicResult {
+                name,
+                topic,
+                error,
+                partition_count,
+                replication_factor,
+                warnings,
+            });
         }
         Ok(v1::CreateTopicsResponse { results, metadata_version })
     }
@@ -170,7 +179,7 @@ impl Topics {
         });
         let version = self.change(&command, request.validate_only).await?;
         let configs = self.topic(&request.topic).map_or_else(BTreeMap::new, |topic| topic.configs);
-        Ok(v1::AlterConfigsResponse { configs, metadata_version: version.get() })
+        Ok(v1::AlterConfigsResponse { configs, metadata_version: version.get(), warnings: Vec::new() })
     }
 
     /// Proposes the command, or only validates it. Returns the metadata version that contains the change.

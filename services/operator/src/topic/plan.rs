@@ -246,7 +246,13 @@ mod tests {
     }
 
     fn found() -> TopicView {
-        TopicView { id: "id".to_owned(), partitions: 6, replication_factor: 3, configs: wanted().configs }
+        TopicView {
+            id: "id".to_owned(),
+            partitions: 6,
+            replication_factor: 3,
+            configs: wanted().configs,
+            warnings: Vec::new(),
+        }
     }
 
     fn ours() -> RecordedStatus {

@@ -42,6 +42,20 @@ struct StatusUpdate {
 }
 
 impl StatusUpdate {
+    /// The topic is ready. The message includes its warnings.
+    fn in_sync(name: &str, found: Option<&TopicView>) -> StatusUpdate {
+        let mut message = format!("topic {name} is as asked for");
+        for warning in found.iter().flat_map(|found| &found.warnings) {
+            message = format!("{message}; warning: {warning}");
+        }
+        StatusUpdate {
+            status: ConditionStatus::True,
+            refusal: StatusReason::new("InSync", message),
+            pending: Vec::new(),
+            outcome: Outcome::Ready,
+        }
+    }
+
     fn refused(refusal: StatusReason) -> StatusUpdate {
         StatusUpdate {
             status: ConditionStatus::False,
@@ -120,12 +134,6 @@ async fn sync_topic<C: Connect>(
     let found = link.topic(&wanted.name).await?;
     let Decision { plan, changes } = decide(wanted, &known, &cluster.id, alive(&cluster), found.as_ref());
     let pending = changes.iter().take(MAX_PENDING).map(ToString::to_string).collect();
-    let ready = |reason: &str, message: String| StatusUpdate {
-        status: ConditionStatus::True,
-        refusal: StatusReason::new(reason, message),
-        pending: Vec::new(),
-        outcome: Outcome::Ready,
-    };
     match plan {
         Plan::Refuse(refusal) => {
             // Report the state of the topic only if it belongs to this resource.
@@ -146,7 +154,7 @@ async fn sync_topic<C: Connect>(
             if let Some(found) = &found {
                 store_topic(status, &cluster, found);
             }
-            Ok(ready("InSync", format!("topic {} is as asked for", wanted.name)))
+            Ok(StatusUpdate::in_sync(&wanted.name, found.as_ref()))
         }
         plan => {
             if let Some(warning) = key_order_warning(&link, &wanted.name, &changes).await {
@@ -172,12 +180,13 @@ async fn sync_topic<C: Connect>(
             for change in &changes {
                 tracing::info!(topic = wanted.name, cluster = cluster.id, %change, "changed");
             }
-            if let Some(found) = link.topic(&wanted.name).await? {
-                store_topic(status, &cluster, &found);
+            let found = link.topic(&wanted.name).await?;
+            if let Some(found) = &found {
+                store_topic(status, &cluster, found);
             }
             // Use the same message as when nothing had to be done, so that the next reconciliation does not
             // change the status.
-            Ok(ready("InSync", format!("topic {} is as asked for", wanted.name)))
+            Ok(StatusUpdate::in_sync(&wanted.name, found.as_ref()))
         }
     }
 }

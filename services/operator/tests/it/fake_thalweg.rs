@@ -182,6 +182,7 @@ impl ClusterApi for FakeThalweg {
             partitions: topic.partitions.unwrap_or(1),
             replication_factor: topic.replication_factor.unwrap_or(1),
             configs: topic.configs,
+            warnings: Vec::new(),
         };
         state.topics.insert(topic.name, view);
         Ok(())

@@ -74,6 +74,7 @@ async fn invalid_requests_are_refused_with_a_condition() {
         partitions: 6,
         replication_factor: 2,
         configs: BTreeMap::new(),
+        warnings: Vec::new(),
     };
     for (spec, reason, words) in [
         (json!({"topicName": "__mine"}), "InvalidTopicName", "system's own"),
@@ -133,7 +134,13 @@ async fn the_younger_of_two_resources_for_one_topic_is_refused() {
 async fn an_existing_topic_is_taken_over_unchanged() {
     let bench = bench().await;
     let configs = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
-    let there = TopicView { id: "topic-9".to_owned(), partitions: 2, replication_factor: 3, configs };
+    let there = TopicView {
+        id: "topic-9".to_owned(),
+        partitions: 2,
+        replication_factor: 3,
+        configs,
+        warnings: Vec::new(),
+    };
     bench.thalweg.lock().topics.insert("events".to_owned(), there);
     bench.put_topic("events", json!({"partitions": 4, "config": {"retention.ms": 5}}));
     assert_eq!(status_and_reason(&bench.topic("events").await.unwrap().unwrap()), ("True", "InSync"));
@@ -293,4 +300,17 @@ async fn a_dry_run_warns_that_new_partitions_break_the_order_by_key() {
     bench.topic("events").await.unwrap();
     let message = status(&bench, "events")["conditions"][0]["message"].to_string();
     assert!(message.contains("break the order by key of these queues: accounts"), "{message}");
+}
+
+#[tokio::test]
+async fn a_topic_with_a_warning_is_ready_and_shows_it() {
+    let bench = bench().await;
+    bench.put_topic("events", json!({"replicationFactor": 1}));
+    bench.topic("events").await.unwrap();
+    bench.thalweg.lock().topics.get_mut("events").unwrap().warnings = vec!["a single replica".to_owned()];
+    assert_eq!(status_and_reason(&bench.topic("events").await.unwrap().unwrap()), ("True", "InSync"));
+    assert_eq!(
+        status(&bench, "events")["conditions"][0]["message"],
+        "topic events is as asked for; warning: a single replica"
+    );
 }

@@ -84,7 +84,7 @@ async fn describe(global: &Global, admin: &Admin) -> Result<(), CliError> {
 
 async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usize) -> Result<(), CliError> {
     let begun = Instant::now();
-    let (complaints, warnings) = loop {
+    let (complaints, cluster) = loop {
         let cluster = match admin.describe_cluster().await {
             Err(error) if error.retriable() && begun.elapsed() < wait => {
                 tokio::time::sleep(HEALTH_POLL).await;
@@ -98,29 +98,41 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
         }
         let left = wait.saturating_sub(begun.elapsed());
         if complaints.is_empty() || left.is_zero() {
-            break (complaints, cluster.security_warnings);
+            break (complaints, cluster);
         }
         tokio::time::sleep(HEALTH_POLL.min(left)).await;
     };
     let healthy = complaints.is_empty();
+    let durability_warnings = Vec::from_iter(cluster.durability_warnings.iter().map(durability_text));
     warn_of_hidden_problems(admin).await;
     match global.output {
         OutputFormat::Text if healthy => print_line("healthy")?,
         OutputFormat::Text => complaints.iter().try_for_each(|complaint| print_line(complaint))?,
-        OutputFormat::Json => {
-            let warnings = &warnings;
-            print_json(
-                &json!({"healthy": healthy, "complaints": complaints, "security_warnings": warnings}),
-            )?;
-        }
+        OutputFormat::Json => print_json(&json!({
+            "healthy": healthy,
+            "complaints": complaints,
+            "security_warnings": cluster.security_warnings,
+            "durability_warnings": durability_warnings,
+        }))?,
     }
     if global.output == OutputFormat::Text {
-        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        for warning in cluster.security_warnings.iter().chain(&durability_warnings) {
+            eprintln!("warning: {warning}");
+        }
     }
     if healthy {
         return Ok(());
     }
     Err(CliError::failed("the cluster is not healthy").with_hint("for details: thalweg cluster describe"))
+}
+
+/// Formats a warning with its topics and its remedy.
+fn durability_text(warning: &proto::DurabilityWarning) -> String {
+    let further = match (warning.topic_count as usize).saturating_sub(warning.topics.len()) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    format!("{} ({}{further}); {}", warning.message, warning.topics.join(", "), warning.remedy)
 }
 
 /// Warns a caller who gets an empty list of problems, whatever the brokers report.

@@ -1,6 +1,7 @@
 //! `thalweg topic`.
 
 mod deleted;
+mod durability;
 mod moves;
 mod queues;
 mod trim;
@@ -102,6 +103,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
             match global.output {
                 OutputFormat::Text => {
+                    durability::warn_after_change(&admin, &name).await;
                     let settings = settings_text(&stored, &configs);
                     print_line(&format!("altered topic {name}{settings}"))
                 }
@@ -180,6 +182,7 @@ async fn create(
         }
     };
     if let Some(created) = change(admin, request, refuse).await? {
+        durability::warn(&created);
         return Ok((topic_json(&created), created_text(&created, typed)));
     }
     let existing = match may_describe(admin, &name).await? {
@@ -286,6 +289,7 @@ async fn describe(global: &Global, admin: &Admin, names: &[String]) -> Result<()
         _ => None,
     };
     let topics = admin.describe_topics(names).await.map_err(|error| refused(error, only))?;
+    topics.iter().for_each(durability::warn);
     // Without a leader's answer, the description is useful too.
     let offsets = tokio::time::timeout(OFFSETS_LIMIT, offsets(admin, &topics)).await.unwrap_or_default();
     let missing =

@@ -27,7 +27,7 @@ The command gets the record's value on its standard input, and these variables:
   QUEUE_KEY                  if the key is text of at most 4 KiB
   QUEUE_HEADERS              all headers as JSON, if that has at most 64 KiB
   QUEUE_HEADER_CONTENT_TYPE  the last header content-type, if it is text; likewise for other headers
-  TRACEPARENT, TRACESTATE    the record's trace context
+  TRACEPARENT, TRACESTATE    the job's span, or without OpenTelemetry export the record's trace context
 
 Its exit status 0 accepts the record, and --reject-status makes it dead. After any other, the record is
 delivered again. The end of its error output becomes the reason of the failure.

@@ -9,6 +9,7 @@ mod settlements;
 pub use notice::{JobPosition, WorkerNotice};
 
 use crate::setters::setters;
+use crate::trace::JobSpan;
 use crate::{Client, ClientError, ConfigError, proto};
 use handlers::Tasks;
 use std::fmt;
@@ -126,6 +127,15 @@ impl JobError {
     pub fn not_begun() -> JobError {
         JobError { outcome: proto::Outcome::Return, ..JobError::failed("") }
     }
+
+    /// The kind of the failure and its reason. `None` if the delivery does not count as failed.
+    pub(crate) fn as_failure(&self) -> Option<(&'static str, &str)> {
+        match self.outcome {
+            proto::Outcome::Release => Some(("failed", &self.reason)),
+            proto::Outcome::Reject => Some(("rejected", &self.reason)),
+            _ => None,
+        }
+    }
 }
 
 impl<E: std::error::Error> From<E> for JobError {
@@ -200,7 +210,14 @@ impl Worker {
     where
         F: Future<Output = Result<(), JobError>> + Send + 'static,
     {
-        run::run(self, stop, move |tasks: &mut Tasks, job| tasks.spawn(handler(job))).await
+        let spawn = move |tasks: &mut Tasks, job: Job| match self.begin_span(&job) {
+            None => tasks.spawn(handler(job)),
+            Some(span) => {
+                let _attached = span.attach();
+                tasks.spawn(span.run(handler(job)))
+            }
+        };
+        run::run(self, stop, spawn).await
     }
 
     /// Like [`run_until`](Self::run_until), for a handler that computes or uses blocking I/O. It runs on the
@@ -212,11 +229,19 @@ impl Worker {
         handler: impl Fn(Job) -> Result<(), JobError> + Send + Sync + 'static,
     ) -> Result<(), ClientError> {
         let handler = Arc::new(handler);
-        let spawn = move |tasks: &mut Tasks, job| {
+        let spawn = move |tasks: &mut Tasks, job: Job| {
             let handler = Arc::clone(&handler);
-            tasks.spawn_blocking(move || handler(job))
+            let span = self.begin_span(&job);
+            tasks.spawn_blocking(move || match span {
+                None => handler(job),
+                Some(span) => span.run_blocking(|| handler(job)),
+            })
         };
         run::run(self, stop, spawn).await
+    }
+
+    fn begin_span(&self, job: &Job) -> Option<JobSpan> {
+        JobSpan::begin(&self.client, &self.config.group, job)
     }
 
     fn notify(&self, notice: WorkerNotice) {

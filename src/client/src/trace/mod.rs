@@ -6,6 +6,9 @@
 //!        └─traceparent beside the batch──► append, replicate, commit: the brokers' spans
 //! ```
 //!
+//! A [`Worker`](crate::Worker) runs each job in a span `process TOPIC`. That span is also a child of the sender,
+//! unless the job was delayed or redriven, or is older than 10 minutes.
+//!
 //! To get these spans, install a tracer provider (`opentelemetry::global::set_tracer_provider`) before the
 //! client connects. To link them across processes, also install a propagator for W3C Trace Context
 //! (`opentelemetry::global::set_text_map_propagator`). Without a provider, the SDK does no tracing work and
@@ -14,11 +17,13 @@
 //! Only sampled traces add headers to a record. These headers are stored with the record.
 
 mod call;
+mod job;
 mod receive;
 mod send;
 mod wire;
 
 pub(crate) use call::Traced;
+pub(crate) use job::JobSpan;
 pub(crate) use receive::{Receiver, Receiving, process};
 pub(crate) use send::{BatchContext, SendSpan};
 pub use wire::{
@@ -36,6 +41,7 @@ use opentelemetry::{Context, KeyValue, global};
 use std::fmt;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::codegen::http::Uri;
 
 /// The value of `messaging.system` in all spans.
 pub const SYSTEM: &str = "thalweg";
@@ -52,13 +58,15 @@ pub struct Tracing(Option<Arc<Inner>>);
 struct Inner {
     tracer: BoxedTracer,
     propagates: bool,
+    /// The attributes that name the server in each span of a client.
+    server: Vec<KeyValue>,
     /// One permit for each further span of a sent record.
     sends: Arc<Semaphore>,
 }
 
 impl Inner {
-    fn new(tracer: BoxedTracer, propagates: bool) -> Inner {
-        Inner { tracer, propagates, sends: Arc::new(Semaphore::new(MAX_OPEN_SENDS)) }
+    fn new(tracer: BoxedTracer, propagates: bool, server: Vec<KeyValue>) -> Inner {
+        Inner { tracer, propagates, server, sends: Arc::new(Semaphore::new(MAX_OPEN_SENDS)) }
     }
 }
 
@@ -66,6 +74,12 @@ impl Tracing {
     /// Uses the tracer provider that the process has at this moment. A provider that is installed later has
     /// no effect.
     pub fn of_process(library: &'static str) -> Tracing {
+        Tracing::of_client(library, &[])
+    }
+
+    /// Like [`of_process`](Self::of_process). The spans name the first bootstrap address as their server: it
+    /// stands for the cluster, whichever broker has a record.
+    pub(crate) fn of_client(library: &'static str, bootstrap: &[String]) -> Tracing {
         let tracer = global::tracer(library);
         // A no-op tracer returns the context that it is given. Any other tracer makes no span while telemetry
         // is suppressed, so this test is never exported.
@@ -81,7 +95,8 @@ impl Tracing {
         if *answer.span_context() == probe {
             return Tracing(None);
         }
-        Tracing(Some(Arc::new(Inner::new(tracer, propagates()))))
+        let server = bootstrap.first().map(|endpoint| server_attributes(endpoint)).unwrap_or_default();
+        Tracing(Some(Arc::new(Inner::new(tracer, propagates(), server))))
     }
 
     /// Tracing without a tracer.
@@ -91,7 +106,7 @@ impl Tracing {
 
     /// Uses this tracer, and propagates its contexts.
     pub fn with(tracer: BoxedTracer) -> Tracing {
-        Tracing(Some(Arc::new(Inner::new(tracer, true))))
+        Tracing(Some(Arc::new(Inner::new(tracer, true, Vec::new()))))
     }
 
     /// Whether there is a tracer.
@@ -115,8 +130,13 @@ impl Tracing {
     /// Starts a span. `None` if there is no tracer or the span is not recorded. Set attributes on the
     /// returned span, so that unrecorded spans cost little.
     pub fn start(&self, builder: SpanBuilder, parent: &Context) -> Option<BoxedSpan> {
-        let span = self.0.as_ref()?.tracer.build_with_context(builder, parent);
-        span.is_recording().then_some(span)
+        let inner = self.0.as_ref()?;
+        let mut span = inner.tracer.build_with_context(builder, parent);
+        if !span.is_recording() {
+            return None;
+        }
+        span.set_attributes(inner.server.iter().cloned());
+        Some(span)
     }
 }
 
@@ -143,6 +163,15 @@ pub fn messaging(operation: &'static str, topic: &str) -> [KeyValue; 3] {
         KeyValue::new("messaging.operation.name", operation),
         KeyValue::new("messaging.destination.name", topic.to_owned()),
     ]
+}
+
+/// `server.address` and `server.port` of an endpoint.
+fn server_attributes(endpoint: &str) -> Vec<KeyValue> {
+    let uri = endpoint.trim().parse::<Uri>().unwrap_or_default();
+    let host =
+        uri.host().map(|host| KeyValue::new("server.address", host.trim_matches(['[', ']']).to_owned()));
+    let port = uri.port_u16().map(|port| KeyValue::new("server.port", i64::from(port)));
+    host.into_iter().chain(port).collect()
 }
 
 /// The type of a client's operation, as in OpenTelemetry's semantic conventions.
@@ -181,6 +210,17 @@ mod tests {
         let tracing = Tracing::of_process("test");
         assert!(!tracing.is_on());
         assert!(tracing.start(SpanBuilder::from_name("x"), &Context::new()).is_none());
+    }
+
+    #[test]
+    fn the_server_is_named_without_scheme_and_brackets() {
+        for (endpoint, host) in
+            [("broker:9292", "broker"), ("https://broker:9292", "broker"), ("[::1]:9292", "::1")]
+        {
+            let expected = [KeyValue::new("server.address", host), KeyValue::new("server.port", 9292_i64)];
+            assert_eq!(server_attributes(endpoint), expected);
+        }
+        assert!(server_attributes("no address").is_empty());
     }
 
     #[test]

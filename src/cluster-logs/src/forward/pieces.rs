@@ -10,7 +10,7 @@ use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::{admission, delayed, topic_settings};
 use std::ops::Range;
 use thalweg_core::batch::HEADER_LEN;
-use thalweg_core::{ErrorCode, PartitionId, Retriable};
+use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_partition::append::check_batch;
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_proto::v1::produce_request::Payload;
@@ -104,11 +104,7 @@ async fn send_pieces(
             // An earlier attempt has written this piece, but perhaps not the later ones.
             Err(error) if error.code == ErrorCode::DuplicateSequence => forgotten = Some(error),
             Err(error) if piece.start == 0 => return Err(error),
-            Err(error) => {
-                let is_final = error.retriable() == Retriable::No;
-                let code = if is_final { error.code } else { ErrorCode::WriteInterrupted };
-                return Err(ApiError { code, ..error }.after_written(piece.start));
-            }
+            Err(error) => return Err(error.after_written(piece.start)),
         }
     }
     forgotten.map_or(Ok(whole), Err)

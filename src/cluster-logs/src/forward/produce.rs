@@ -87,7 +87,7 @@ pub async fn produce(
     };
     match answer {
         Err(error) if without_acks => {
-            tracing::debug!(%error, "a produce request without acks was refused");
+            logs.local.refused_without_acks(&error);
             Ok(unary::response_without_acks(partition))
         }
         answer => answer,
@@ -196,6 +196,7 @@ async fn produce_to_many(
     validated: Option<Validated>,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
+    let fail_on_any_error = request.fail_on_any_error;
     let parts = split(logs, request)?;
     let requests = parts.requests;
     let places = parts.places;
@@ -208,7 +209,8 @@ async fn produce_to_many(
         .collect()
         .await;
     answers.sort_unstable_by_key(|(at, ..)| *at);
-    merge(answers.into_iter().map(|(_, partition, answer)| (partition, answer)).collect(), &places)
+    let answers = answers.into_iter().map(|(_, partition, answer)| (partition, answer));
+    merge(answers.collect(), &places, fail_on_any_error)
 }
 
 /// The time that is left, for `timeout_ms`. At least 1, because 0 means the default.

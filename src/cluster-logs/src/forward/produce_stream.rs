@@ -103,6 +103,7 @@ struct PendingRequest {
     correlation_id: u64,
     // The client gets no answer.
     without_acks: bool,
+    fail_on_any_error: bool,
     answers: Vec<(i32, Option<PartAnswer>)>,
     places: Vec<(u32, u32)>,
     unanswered: usize,
@@ -286,7 +287,7 @@ impl Forwarding {
         let validated = match (validated, &mut self.local) {
             (Ok(validated), _) => validated,
             (Err(error), _) if request.produce.as_ref().is_some_and(has_no_answer) => {
-                return tracing::debug!(%error, "a produce request without acks was refused");
+                return self.logs.local.refused_without_acks(&error);
             }
             (Err(error), None) => return self.refuse(request.correlation_id, error),
             (Err(error), Some(open)) => {
@@ -330,6 +331,7 @@ impl Forwarding {
         self.pending.push_back(PendingRequest {
             correlation_id,
             without_acks: false,
+            fail_on_any_error: false,
             answers: vec![(-1, Some(Err(error)))],
             places: Vec::new(),
             unanswered: 0,
@@ -346,6 +348,7 @@ impl Forwarding {
         let mut entry = PendingRequest {
             correlation_id,
             without_acks,
+            fail_on_any_error: produce.fail_on_any_error,
             answers: Vec::new(),
             places: Vec::new(),
             unanswered: 0,
@@ -448,15 +451,25 @@ impl Forwarding {
                 let unanswered = || Err(errors::internal("a part was not answered", "no answer"));
                 (partition, answer.unwrap_or_else(unanswered))
             });
-            let merged = merge(answers.collect(), &entry.places);
+            let merged = merge(answers.collect(), &entry.places, entry.fail_on_any_error);
             if entry.without_acks {
-                if let Err(error) = merged {
-                    tracing::debug!(%error, "a produce request without acks was refused");
+                if let Some(error) = first_error(merged) {
+                    self.logs.local.refused_without_acks(&error);
                 }
                 continue;
             }
             return Some(own::ack(entry.correlation_id, merged));
         }
+    }
+}
+
+/// The error of a write, or of its first partition that has failed.
+fn first_error(answer: PartAnswer) -> Option<ApiError> {
+    match answer {
+        Ok(response) => {
+            response.results.iter().find_map(|result| result.error.as_ref()).map(ApiError::from_proto)
+        }
+        Err(error) => Some(error),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::ClusterLogs;
 use crate::produce::records::partition_of;
-use crate::produce::target;
+use crate::produce::{partial, target};
 use std::collections::HashMap;
 use thalweg_core::{Offset, PartitionId};
 use thalweg_proto::{ApiError, v1};
@@ -51,10 +51,12 @@ fn split_by(mut request: v1::ProduceRequest, choose: impl Fn(&v1::Record) -> Par
     Parts { requests: parts.into_iter().map(part).collect(), places }
 }
 
-/// Merges the answers to the parts. If there is only one part, its error is the error of the whole request.
+/// Merges the answers to the parts. If there is only one part, its error is the error of the whole request. For
+/// several, [`partial::conclude`] decides.
 pub fn merge(
     mut answers: Vec<(i32, Result<v1::ProduceResponse, ApiError>)>,
     places: &[(u32, u32)],
+    fail_on_any_error: bool,
 ) -> Result<v1::ProduceResponse, ApiError> {
     if answers.len() == 1
         && let Some((_, answer)) = answers.pop()
@@ -63,7 +65,7 @@ pub fn merge(
     }
     // With acks=none the answers contain no positions.
     let has_positions =
-        answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|a| !a.positions.is_empty()));
+        answers.iter().flat_map(|(_, answer)| answer).all(|answer| !answer.positions.is_empty());
     let mut results = Vec::with_capacity(answers.len());
     let mut positions = Vec::with_capacity(answers.len());
     let mut ids = Vec::with_capacity(answers.len());
@@ -75,14 +77,7 @@ pub fn merge(
                 positions.push((partition, answer.positions));
             }
             Err(error) => {
-                results.push(v1::ProduceResult {
-                    partition,
-                    base_offset: Offset::NONE.get(),
-                    last_offset: Offset::NONE.get(),
-                    log_append_time_ms: -1,
-                    error: Some(error.to_proto()),
-                    ..Default::default()
-                });
+                results.push(partial::failed_result(partition, &error));
                 positions.push((partition, Vec::new()));
             }
         }
@@ -99,7 +94,7 @@ pub fn merge(
         ids[*part as usize].get_mut(*at as usize).map(std::mem::take).unwrap_or_default()
     };
     let delay_ids = if has_ids { places.iter().map(id).collect() } else { Vec::new() };
-    Ok(v1::ProduceResponse { results, positions, delay_ids })
+    partial::conclude(v1::ProduceResponse { results, positions, delay_ids }, fail_on_any_error)
 }
 
 #[cfg(test)]
@@ -131,7 +126,7 @@ mod tests {
         let parts = parts(&[5, 3, 5, 5, 3]);
         let sent: Vec<_> = parts.requests.iter().map(|part| (part.partition, part.timeout_ms)).collect();
         assert_eq!(sent, [(Some(5), 7), (Some(3), 7)]);
-        let merged = merge(vec![(5, answer(5, 100, 3)), (3, answer(3, 0, 2))], &parts.places).unwrap();
+        let merged = merge(vec![(5, answer(5, 100, 3)), (3, answer(3, 0, 2))], &parts.places, false).unwrap();
         let positions: Vec<_> = merged.positions.iter().map(|p| (p.partition, p.offset)).collect();
         assert_eq!(positions, [(5, 100), (3, 0), (5, 101), (5, 102), (3, 1)]);
     }
@@ -140,9 +135,12 @@ mod tests {
     fn a_failed_part_does_not_fail_the_others() {
         let parts = parts(&[5, 3]);
         let refused = || Err(ApiError::new(ErrorCode::StorageError, "full"));
-        let merged = merge(vec![(5, refused()), (3, answer(3, 8, 1))], &parts.places).unwrap();
+        let merged = merge(vec![(5, refused()), (3, answer(3, 8, 1))], &parts.places, false).unwrap();
         assert!(merged.results[0].error.is_some() && merged.results[1].error.is_none());
         assert_eq!((merged.positions[0].offset, merged.positions[1].offset), (-1, 8));
-        assert!(merge(vec![(5, refused())], &[(0, 0)]).is_err(), "the error of the only part fails the call");
+        assert!(
+            merge(vec![(5, refused())], &[(0, 0)], false).is_err(),
+            "the error of the only part fails the call"
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod acks;
 mod controllers;
+pub mod deliveries;
 pub mod session_memory;
 mod set_aside;
 
@@ -10,9 +11,10 @@ pub use controllers::{ControllerCalls, InternalTopic};
 use crate::config::LogsConfig;
 use crate::peers::Peers;
 use crate::{BrokerContext, CallFuture};
+use deliveries::Deliveries;
 use session_memory::SessionMemory;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_core::{ErrorCode, LeaderEpoch, MetadataVersion, ProducerId};
 use thalweg_partition::replicas::Partition;
@@ -29,6 +31,9 @@ const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
 /// The least size that a read from a disk counts as. Its first batch can exceed its limit, and it needs a
 /// thread.
 const MIN_DISK_READ_BYTES: usize = 1 << 20;
+
+/// Is told of a write without acks that was refused.
+pub type RefusalListener = Box<dyn Fn(&ApiError) + Send + Sync>;
 
 /// This broker's partitions and metadata, its memory budgets, and its links to the other servers.
 pub struct LocalBroker {
@@ -50,6 +55,9 @@ pub struct LocalBroker {
     pub session_memory: Arc<SessionMemory>,
     /// The memory of writes that wait for their acknowledgement.
     pub in_flight: Arc<ByteBudget>,
+    /// The records that this broker has sent to its clients.
+    pub deliveries: Deliveries,
+    refusal_listener: OnceLock<RefusalListener>,
     /// The last result of [`LocalBroker::set_aside_topics`].
     last_set_aside: set_aside::LastSetAside,
     /// The unused producer ids of the last block. Concurrent callers wait for the lock, and so share one new
@@ -81,8 +89,22 @@ impl LocalBroker {
             disk_reads: ByteBudget::new(limits.disk_reads_bytes),
             session_memory: SessionMemory::new(limits.fetch_sessions_bytes),
             in_flight: ByteBudget::new(limits.in_flight_bytes),
+            deliveries: Deliveries::default(),
+            refusal_listener: OnceLock::new(),
             last_set_aside: Default::default(),
             producer_ids: Mutex::default(),
+        }
+    }
+
+    /// Sets who is told of refused writes without acks. Only the first call has an effect.
+    pub fn on_refusal_without_acks(&self, listener: RefusalListener) {
+        self.refusal_listener.get_or_init(|| listener);
+    }
+
+    /// Reports the refusal of a write without acks. No answer shows it.
+    pub(crate) fn refused_without_acks(&self, error: &ApiError) {
+        if let Some(listener) = self.refusal_listener.get() {
+            listener(error);
         }
     }
 
@@ -94,6 +116,7 @@ impl LocalBroker {
             clock: Arc::clone(&self.engine.clock),
             answers: Arc::clone(&self.answers),
             shutdown: self.engine.shutdown.clone(),
+            tracing: self.engine.replicas.tracing().clone(),
         }
     }
 

@@ -21,7 +21,7 @@ use crate::hooks::{EarlyMarkers, JoinMode};
 use crate::local::LocalBroker;
 use crate::local::acks::{acknowledged, timed_out};
 use crate::logs::PartitionRef;
-use crate::trace::span_of_records;
+use crate::trace::{AppendParent, append_span};
 use crate::transaction::Transaction;
 use bytes::Bytes;
 use opentelemetry::trace::SpanContext;
@@ -221,11 +221,9 @@ impl Admitted<'_> {
         batch: &[u8],
         max_inflated_bytes: usize,
     ) -> Option<AppendSpan> {
-        if self.is_from_kafka() {
-            return span_of_records(partition, role, batch, max_inflated_bytes);
-        }
-        let parent = self.trace?;
-        AppendSpan::begin(partition.traces().tracing(), parent, partition, role)
+        let parent =
+            if self.is_from_kafka() { AppendParent::FirstSender } else { AppendParent::Caller(self.trace?) };
+        append_span(parent, partition, role, batch, max_inflated_bytes)
     }
 }
 
@@ -318,7 +316,7 @@ fn append_without_limits(engine: &Engine, to: &PartitionRef, batch: Bytes) -> Re
     if let Some(codec) = role.settings.compression {
         batch = batch.recompressed(codec, &limits).map_err(of_batch)?;
     }
-    let span = span_of_records(&partition, &role, batch.bytes(), limits.max_inflated_bytes);
+    let span = append_span(AppendParent::None, &partition, &role, batch.bytes(), limits.max_inflated_bytes);
     let options = AppendOptions { span: span.as_ref(), ..AppendOptions::OWN };
     append_valid(&partition, &role, &batch, options, engine.clock.moment())
         .inspect_err(|error| span.iter().for_each(|span| span.refused(error)))

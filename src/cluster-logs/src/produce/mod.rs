@@ -11,6 +11,7 @@ pub mod fence;
 pub mod group_log;
 mod join_queue;
 mod join_span;
+pub mod partial;
 mod parts;
 pub mod records;
 pub mod request;
@@ -44,6 +45,7 @@ pub struct AppendedRequest {
     pub acks: Acks,
     /// How long to wait for these acks.
     pub timeout: Duration,
+    fail_on_any_error: bool,
     parts: Vec<Part>,
     // For each plain record: the index of its part, and its offset relative to the part's first record.
     places: Vec<(u32, i32)>,
@@ -104,7 +106,14 @@ pub fn weight(request: &v1::ProduceRequest) -> usize {
 
 impl ProduceOptions {
     fn appended(&self, parts: Vec<Part>, places: Vec<(u32, i32)>) -> AppendedRequest {
-        AppendedRequest { acks: self.acks, timeout: self.timeout, parts, places, delay_ids: Vec::new() }
+        AppendedRequest {
+            acks: self.acks,
+            timeout: self.timeout,
+            fail_on_any_error: self.fail_on_any_error,
+            parts,
+            places,
+            delay_ids: Vec::new(),
+        }
     }
 }
 
@@ -119,13 +128,21 @@ impl AppendedRequest {
         })
     }
 
+    /// The error of the first partition that has refused its records.
+    fn first_refusal(&self) -> Option<&ApiError> {
+        self.parts.iter().find_map(|part| match part {
+            Part::Refused { error, .. } => Some(error),
+            Part::Written(_) => None,
+        })
+    }
+
     /// Whether no write waits for acks any more.
     pub fn is_settled(&self) -> bool {
         self.waiting().next().is_none()
     }
 
     /// Builds the answer from the current state. Writes that still wait for acks get the error `unsettled`. A
-    /// request for one partition fails as a whole.
+    /// request for one partition fails as a whole. For several, [`partial::conclude`] decides.
     pub fn answer(self, unsettled: impl Fn() -> ApiError) -> Result<v1::ProduceResponse, ApiError> {
         let is_single = self.parts.len() == 1;
         let mut results = Vec::with_capacity(self.parts.len());
@@ -149,14 +166,7 @@ impl AppendedRequest {
                 }
                 Err(error) if is_single => return Err(error),
                 Err(error) => {
-                    results.push(v1::ProduceResult {
-                        partition: partition.get(),
-                        base_offset: Offset::NONE.get(),
-                        last_offset: Offset::NONE.get(),
-                        log_append_time_ms: -1,
-                        error: Some(error.to_proto()),
-                        ..Default::default()
-                    });
+                    results.push(partial::failed_result(partition.get(), &error));
                     written.push((partition, None));
                 }
             }
@@ -182,7 +192,11 @@ impl AppendedRequest {
                 position.offset = Offset::NONE.get();
             }
         }
-        Ok(v1::ProduceResponse { results, positions, delay_ids: self.delay_ids })
+        let response = v1::ProduceResponse { results, positions, delay_ids: self.delay_ids };
+        if is_single || self.acks == Acks::None {
+            return Ok(response);
+        }
+        partial::conclude(response, self.fail_on_any_error)
     }
 }
 

@@ -28,6 +28,8 @@ pub struct ProduceOptions {
     pub compression: Compression,
     /// The idempotent producer of plain records.
     pub producer: ProducerStamp,
+    /// Whether the error of one partition fails the whole request.
+    pub fail_on_any_error: bool,
 }
 
 impl ProduceOptions {
@@ -56,6 +58,7 @@ impl ProduceOptions {
             },
             compression: compression(request.compression)?,
             producer: producer(request)?,
+            fail_on_any_error: request.fail_on_any_error,
         })
     }
 }

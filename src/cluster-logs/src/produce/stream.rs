@@ -260,7 +260,7 @@ impl ProduceStream {
         match message {
             Some(Ok((request, Err(error)))) => {
                 if request.produce.as_ref().is_some_and(has_no_answer) {
-                    tracing::debug!(%error, "a produce request without acks was refused")
+                    self.writes.local.refused_without_acks(&error)
                 } else {
                     self.push(request.correlation_id, Err(error), 0)
                 }
@@ -325,10 +325,8 @@ impl ProduceStream {
             (outcome, _) => outcome.map_err(|refusal| refusal.error),
         };
         match outcome {
-            Ok(appended) if appended.acks == Acks::None => {}
-            Err(error) if without_acks => {
-                tracing::debug!(%error, "a produce request without acks was refused")
-            }
+            Ok(appended) if appended.acks == Acks::None => self.finish_without_acks(&appended),
+            Err(error) if without_acks => self.writes.local.refused_without_acks(&error),
             outcome => self.push(correlation_id, outcome, bytes),
         }
     }
@@ -369,8 +367,14 @@ impl ProduceStream {
     fn finish_with_headers(&mut self, finished: Finished) {
         match (finished.number, finished.outcome) {
             (Some(number), outcome) => self.finish(number, outcome),
-            (None, Err(error)) => tracing::debug!(%error, "a produce request without acks was refused"),
-            (None, Ok(_)) => {}
+            (None, Err(error)) => self.writes.local.refused_without_acks(&error),
+            (None, Ok(appended)) => self.finish_without_acks(&appended),
+        }
+    }
+
+    fn finish_without_acks(&self, appended: &AppendedRequest) {
+        if let Some(error) = appended.first_refusal() {
+            self.writes.local.refused_without_acks(error);
         }
     }
 

@@ -48,7 +48,7 @@ pub async fn produce(
     let appended = match append_past_markers(writes, request, writer, caller, deadline).await {
         Ok(appended) => appended,
         Err(error) if without_acks => {
-            tracing::debug!(%error, "a produce request without acks was refused");
+            writes.local.refused_without_acks(&error);
             return Ok(response_without_acks(partition));
         }
         Err(error) => return Err(error),

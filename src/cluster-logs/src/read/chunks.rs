@@ -130,7 +130,7 @@ impl Chunks {
         if chunk.next_offset == from {
             return Ok(None);
         }
-        self.reader.advance(key, chunk.next_offset, chunk.records, chunk.bytes);
+        self.reader.advance(key, chunk.next_offset, chunk.bytes);
         if chunk.has_more {
             self.reader.read_again(key);
         }

@@ -56,6 +56,7 @@ pub async fn list_offsets(
                 error: Some(error.to_proto()),
                 log_start_offset: None,
                 log_bytes: None,
+                total_bytes: None,
             }),
         }
     };
@@ -131,6 +132,7 @@ async fn offset_of(
         error: None,
         log_start_offset: Some(partition.log_start().get()),
         log_bytes: i64::try_from(log.size_bytes()).ok(),
+        total_bytes: i64::try_from(partition.total_bytes()).ok(),
     })
 }
 

@@ -256,7 +256,7 @@ impl Answer {
             && !self.has_records
             && !self.is_out_of_memory;
         let may_go_on = has_more && batches.next_offset > from && !batches.must_end;
-        reader.advance(key, batches.next_offset, batches.records, bytes);
+        reader.advance(key, batches.next_offset, bytes);
         self.held.grow(bytes);
         if before < max_bytes && before + bytes >= max_bytes {
             self.open = self.open.saturating_sub(1);

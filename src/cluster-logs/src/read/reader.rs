@@ -254,13 +254,13 @@ impl<T> Reader<T> {
     }
 
     /// Notes that the caller gets the records of a finished read. The next read begins at `next`.
-    pub fn advance(&mut self, key: Key, next: Offset, records: u64, bytes: usize) {
+    pub fn advance(&mut self, key: Key, next: Offset, bytes: usize) {
         let slot = self.slots[key as usize].as_mut().expect("the key is in use");
         slot.next = next;
         if bytes > 0 {
             self.last_turn += 1;
             slot.turn = self.last_turn;
-            slot.registration.partition().traffic().read(records, bytes);
+            slot.registration.partition().traffic().read(bytes);
             if self.is_in_other_rack {
                 self.local.engine.cross_rack.read.fetch_add(bytes as u64, Ordering::Relaxed);
             }

@@ -9,6 +9,7 @@ use crate::logs::{
 };
 use crate::produce::fence::refuse_internal;
 use crate::produce::{records, topic_settings};
+use crate::trace::Tracing;
 use crate::{BrokerContext, CallFuture};
 use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -49,6 +50,7 @@ impl MemoryLogs {
             metadata: Arc::clone(&controllers.metadata),
             clock: Arc::clone(&controllers.clock),
             shutdown: Shutdown::new(),
+            tracing: Tracing::off(),
         };
         Arc::new(MemoryLogs { context, controllers, logs: Mutex::default(), changes: watch::Sender::new(()) })
     }

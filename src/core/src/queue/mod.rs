@@ -63,3 +63,5 @@ pub const MAX_RECORDS: u32 = 10_000;
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 /// The start of the names of the headers that tell where a dead letter comes from.
 pub const DEAD_LETTER_HEADER: &str = "thalweg-dead-letter-";
+/// The header with the queue for which a redrive has written a record.
+pub const REDRIVE_HEADER: &str = "thalweg-redrive-group";

@@ -8,6 +8,7 @@
 
 mod calls;
 mod deliver;
+mod figures;
 mod find;
 mod inspect;
 mod repeats;
@@ -16,6 +17,7 @@ mod route;
 mod schedule;
 mod shard;
 mod store;
+mod trace;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -28,6 +30,7 @@ use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::{DelayStore, TransactionHook};
 use thalweg_cluster_logs::logs::PartitionRef;
 use thalweg_cluster_logs::{CallFuture, LocalBroker};
+use thalweg_core::TopicName;
 use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_partition::Engine;
 use thalweg_proto::internal::v1 as internal;
@@ -182,7 +185,15 @@ impl Delays {
 
     /// The counts of the shards that this broker leads, at most about a second old.
     pub fn recent_counts(&self) -> Vec<v1::TopicDelays> {
-        inspect::sum(self.shards.lock().values().flat_map(|shard| shard.counts.load().to_vec()))
+        inspect::sum(self.shards.lock().values().flat_map(|shard| shard.figures.load().counts.clone()))
+    }
+
+    /// For each topic with records in these shards, the used share of the limit that is closest to refusing
+    /// its delayed writes. At most about a second old.
+    pub fn recent_limit_ratios(&self) -> BTreeMap<TopicName, f64> {
+        figures::highest(
+            self.shards.lock().values().flat_map(|shard| shard.figures.load().limit_ratios.clone()),
+        )
     }
 
     /// A shard that this broker leads. The first call in a leader epoch starts its deliveries.
@@ -213,6 +224,7 @@ impl DelayStore for Delays {
         request: internal::StoreDelayedRequest,
         until: Instant,
     ) -> CallFuture<'static, v1::ProduceResult> {
-        Box::pin(async move { store::store(&self, request, until).await })
+        let span = trace::schedule_span(&self, &request);
+        span.around(Box::pin(async move { store::store(&self, request, until).await }))
     }
 }

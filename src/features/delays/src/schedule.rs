@@ -2,6 +2,7 @@
 //! leads.
 
 use super::deliver::Deliverer;
+use super::figures::Figures;
 use super::shard::LedShard;
 use super::{Delays, inspect, route};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,7 +136,7 @@ impl Schedule {
         let is_idle = state.partitions().next().is_none();
         if is_idle || self.counted_at.is_none_or(|at| instant >= at + MAX_PAUSE) {
             self.counted_at = if is_idle { None } else { Some(instant) };
-            self.shard.counts.store(Arc::new(inspect::count(state, &image, now, "")));
+            self.shard.figures.store(Arc::new(Figures::new(state, &image, now)));
         }
         self.paused.retain(|_, until| *until > instant);
         let max_pause = if is_idle { HOUSEKEEPING_INTERVAL } else { MAX_PAUSE };

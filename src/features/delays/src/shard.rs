@@ -1,5 +1,6 @@
 //! [`LedShard`]: the log and the state of a shard during one leader epoch.
 
+use super::figures::Figures;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use thalweg_partition::append::{AppendOptions, Write, append_valid};
 use thalweg_partition::read::{self, Batches, Read, ReadBound, ReadLimits};
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::{Engine, errors};
-use thalweg_proto::{ApiError, v1};
+use thalweg_proto::ApiError;
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -36,8 +37,8 @@ pub struct LedShard {
     state: Mutex<Shard>,
     /// The locks of [`lock_topic`](Self::lock_topic) that are in use.
     topic_locks: parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
-    /// The counts for the metrics.
-    pub counts: ArcSwap<Vec<v1::TopicDelays>>,
+    /// The figures for the metrics.
+    pub figures: ArcSwap<Figures>,
 }
 
 /// A waiting record as it is stored.
@@ -57,7 +58,7 @@ impl LedShard {
             epoch,
             state: Mutex::default(),
             topic_locks: parking_lot::Mutex::default(),
-            counts: ArcSwap::default(),
+            figures: ArcSwap::default(),
         })
     }
 

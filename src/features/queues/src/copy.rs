@@ -4,15 +4,13 @@ use thalweg_core::PartitionId;
 use thalweg_core::batch::{BatchHeader, RecordView};
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::message_id::{self, ID_HEADER, STORED_ID_HEADER};
-use thalweg_core::queue::Place;
+use thalweg_core::queue::{Place, REDRIVE_HEADER};
 use thalweg_proto::v1;
 
 /// The start of the message ids of copies.
 pub const MESSAGE_ID_PREFIX: &str = "redrive-";
 /// The header in which a copy keeps the message id that its producer has chosen.
 const ORIGINAL_ID_HEADER: &str = "thalweg-original-id";
-/// The header with the queue for which a copy was written.
-const QUEUE_HEADER: &str = "thalweg-redrive-group";
 /// The header with the dead record that a copy replaces: `TOPIC_ID:PARTITION:OFFSET`.
 const RECORD_HEADER: &str = "thalweg-redrive-record";
 /// The header of a copy in a compacted topic.
@@ -42,7 +40,7 @@ impl<'a> Origin<'a> {
             let header = stored.headers.iter().find(|header| header.key == name.as_bytes())?;
             str::from_utf8(header.value?).ok()
         };
-        let queue = text(QUEUE_HEADER)?;
+        let queue = text(REDRIVE_HEADER)?;
         let record = parse_place(text(RECORD_HEADER)?)?;
         let (id, _) = message_id::stored(stored)?;
         let is_copy = record.at == at && id.starts_with(MESSAGE_ID_PREFIX.as_bytes());
@@ -54,7 +52,7 @@ impl<'a> Origin<'a> {
 /// is a new job for all queues.
 pub fn mark(copy: &mut v1::Record, id: &str, origin: Option<Origin<'_>>) {
     copy.headers
-        .retain(|header| ![QUEUE_HEADER, RECORD_HEADER, COMPACTED_HEADER].contains(&header.key.as_str()));
+        .retain(|header| ![REDRIVE_HEADER, RECORD_HEADER, COMPACTED_HEADER].contains(&header.key.as_str()));
     for header in &mut copy.headers {
         if header.key == STORED_ID_HEADER && !header.value().starts_with(MESSAGE_ID_PREFIX.as_bytes()) {
             header.key = ORIGINAL_ID_HEADER.to_owned();
@@ -62,7 +60,7 @@ pub fn mark(copy: &mut v1::Record, id: &str, origin: Option<Origin<'_>>) {
     }
     let header = |name: &str, value: String| v1::Header::new(name.as_bytes(), Some(value.into()));
     if let Some(Origin { queue, record: Place { at, offset }, is_compacted }) = origin {
-        copy.headers.push(header(QUEUE_HEADER, queue.to_owned()));
+        copy.headers.push(header(REDRIVE_HEADER, queue.to_owned()));
         copy.headers.push(header(RECORD_HEADER, format!("{}:{}:{offset}", at.topic, at.partition.get())));
         if is_compacted {
             copy.headers.push(header(COMPACTED_HEADER, "true".to_owned()));

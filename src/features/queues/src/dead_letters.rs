@@ -6,6 +6,7 @@
 use crate::batches::batch_of;
 use crate::letter::{Origin, remove_instructions, without_value};
 use crate::read::{Format, read};
+use crate::trace::copy_span;
 use crate::{Queues, check};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -82,6 +83,9 @@ async fn copy(
     if letters.is_empty() {
         return Err(source.error.unwrap_or_else(|| ApiError::invalid("ranges", "name at least one record")));
     }
+    let index = source.partition.partition.rem_euclid(target.partitions.len().max(1) as i32);
+    let partition = PartitionRef::named(topic.as_str(), PartitionId(index));
+    let span = copy_span(context, "dead-letter", &request.group_id, &partition, &letters);
     // If a letter is too large, it is the only one.
     let records = if size(&letters[0]) > max_letter_bytes {
         // The leader would convert the batch to its topic's codec.
@@ -92,9 +96,7 @@ async fn copy(
         NewRecords::Plain(letters)
     };
 
-    let index = source.partition.partition.rem_euclid(target.partitions.len().max(1) as i32);
-    let partition = PartitionRef::named(topic.as_str(), PartitionId(index));
-    queues.logs.append(AppendRequest { partition, records, deadline }).await?;
+    span.around(queues.logs.append(AppendRequest { partition, records, deadline })).await?;
     Ok(CopyDeadLettersResponse { next_offset: next_offset.get() })
 }
 

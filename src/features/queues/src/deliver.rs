@@ -2,6 +2,7 @@
 
 use crate::Queues;
 use crate::read::{Format, PartitionRecords, offsets_of, read};
+use crate::trace::mark_delivery;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use std::ops::Range;
@@ -236,6 +237,9 @@ async fn read_locked(
         && let Some(error) = first_error
     {
         return Err(error);
+    }
+    for read in &partitions {
+        mark_delivery(&queues.context, group.as_str(), read, format);
     }
     reply.lock_ms = millis(lock_duration.saturating_sub(started.elapsed()));
     reply.job_timeout_ms = reply.job_timeout_ms.map(|ms| ms.saturating_sub(millis(started.elapsed())));

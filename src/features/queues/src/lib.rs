@@ -26,6 +26,7 @@ mod redrive;
 mod retention;
 mod scan;
 mod settle;
+mod trace;
 mod work;
 
 pub use deliver::{Delivered, LeaveGuard};

@@ -11,7 +11,7 @@ mod messages;
 pub use messages::check_sasl;
 
 use crate::codes;
-use crate::frame::{Header, ProtocolError};
+use crate::frame::{Header, ProtocolError, Response};
 use crate::session::Greeted;
 use bytes::Bytes;
 use kafka_wire::{
@@ -169,14 +169,14 @@ impl Sasl {
             }
             // Clients give up after any code. If the connection only ends, they try again.
             Err(error) if error.code != ErrorCode::Unauthenticated => {
-                return Err(ProtocolError::Login(error.message));
+                return Err(ProtocolError::LoginRefused(error.into()));
             }
             Err(error) => {
                 let response = message!(SaslAuthenticateResponse {
                     error_code: code,
                     error_message: codes::message(&error)
                 });
-                (response, Some(ProtocolError::Login(error.message)))
+                (response, Some(ProtocolError::LoginRefused(error.into())))
             }
         };
         Ok(Greeted { response: header.respond(&response)?, refusal })
@@ -188,11 +188,16 @@ impl Sasl {
         token: &[u8],
         authenticator: &mut impl Authenticator,
     ) -> Result<Greeted, ProtocolError> {
-        let (answer, _) =
-            self.step(token, authenticator).await.map_err(|error| ProtocolError::Login(error.message))?;
+        let (answer, _) = self
+            .step(token, authenticator)
+            .await
+            .map_err(|error| ProtocolError::LoginRefused(error.into()))?;
         let len = u32::try_from(answer.len()).expect("the answer is not much longer than the request");
         let frame = [&len.to_be_bytes(), &answer[..]].concat();
-        Ok(Greeted { response: vec![frame.into()], refusal: None })
+        Ok(Greeted {
+            response: Response { pieces: vec![frame.into()], ..Response::default() },
+            refusal: None,
+        })
     }
 
     /// Handles a client's message. Returns the server's, and after the last one the lifetime of the credential.

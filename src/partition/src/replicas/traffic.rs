@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Traffic {
     records_in: AtomicU64,
     bytes_in: AtomicU64,
-    records_out: AtomicU64,
-    bytes_out: AtomicU64,
+    bytes_read: AtomicU64,
     replicated_in: AtomicU64,
     replicated_out: AtomicU64,
     isr_shrinks: AtomicU64,
@@ -33,10 +32,10 @@ impl Traffic {
         self.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Batches were read for a consumer. `bytes` is their size as stored, or the size of the decoded records.
-    pub fn read(&self, records: u64, bytes: usize) {
-        self.records_out.fetch_add(records, Ordering::Relaxed);
-        self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
+    /// Batches were read, but not for a follower. `bytes` is their size as stored, or the size of the decoded
+    /// records.
+    pub fn read(&self, bytes: usize) {
+        self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Batches from the leader were appended.
@@ -62,11 +61,8 @@ impl Traffic {
         records_in;
         /// Bytes of the batches that producers wrote, as stored.
         bytes_in;
-        /// Records that consumers read. Every record of a batch counts, even if the consumer wanted only the
-        /// last ones.
-        records_out;
-        /// Bytes that consumers read.
-        bytes_out;
+        /// Bytes that were read for consumers, queues and searches.
+        bytes_read;
         /// Bytes that came from the leader.
         replicated_in;
         /// Bytes that went to followers.

@@ -146,6 +146,15 @@ impl Partition {
         }
     }
 
+    /// The size of the partition on the disk and in the object store. A record that is in both counts once.
+    pub fn total_bytes(&self) -> u64 {
+        match self.tier_state() {
+            // After a change of the leader, the uploaded records can end inside one of this replica's segments.
+            Some(tier) if tier.has_records() => tier.bytes + self.log().estimate_bytes_from(tier.end),
+            _ => self.log().size_bytes(),
+        }
+    }
+
     /// Whether [`log_start`](Partition::log_start) may be too low, because metadata was lost.
     pub fn is_log_start_unknown(&self) -> bool {
         self.tier_state().is_some_and(|tier| tier.is_outdated && tier.start < self.log().log_start_offset())

@@ -3,7 +3,7 @@
 use super::partition::TracedBatch;
 use super::{Tracing, attributes};
 use crate::replicas::{Partition, Role};
-use opentelemetry::trace::{SpanBuilder, SpanContext, Status, TraceContextExt};
+use opentelemetry::trace::{Link, SpanBuilder, SpanContext, Status, TraceContextExt};
 use opentelemetry::{Context, KeyValue};
 use std::time::SystemTime;
 use thalweg_client::trace::remote;
@@ -22,24 +22,20 @@ impl AppendSpan {
     /// Starts the span before the batch is checked. `None` if the tracer does not sample it.
     pub fn begin(
         tracing: &Tracing,
-        caller: &SpanContext,
+        parent: Option<SpanContext>,
+        links: Vec<Link>,
         partition: &Partition,
         role: &Role,
     ) -> Option<AppendSpan> {
         let at = partition.topic_partition();
         let since = SystemTime::now();
         let builder = SpanBuilder::from_name(format!("append {}", at.topic)).with_start_time(since);
-        let caller = remote(caller.clone());
-        let span = tracing.start(builder, &caller)?;
-        let context = caller.with_span(span);
+        let parent = parent.map_or_else(Context::new, remote);
+        let span = tracing.start(builder.with_links(links), &parent)?;
+        let context = parent.with_span(span);
         // Only the leader appends, so this broker is the leader.
         context.span().set_attributes(attributes("append", at, role.leader, role.leader_epoch));
         Some(AppendSpan { tracing: tracing.clone(), context, since })
-    }
-
-    /// Links the span to the trace of another record in the batch.
-    pub fn link(&self, record: SpanContext) {
-        self.context.span().add_link(record, Vec::new());
     }
 
     /// Ends the span: the batch is in the log. Also starts the spans that follow the batch to the followers

@@ -4,8 +4,7 @@
 //!   caller's span ──► append TOPIC ──┬──► replicate TOPIC, for each follower in the ISR ──► append TOPIC
 //!   (call, or beside the batch)      └──► commit TOPIC, until the high watermark has passed
 //! ```
-//! Nothing is traced unless the process has a tracer and the caller's span is sampled. The trace context
-//! comes beside the batch, so that no batch is decoded for it.
+//! Nothing is traced unless the process has a tracer, and the request or one of its records is sampled.
 
 mod append;
 mod follower;

@@ -15,6 +15,9 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 
 use super::status_response;
+
+/// The message of the status after a panic.
+pub const PANIC_MESSAGE: &str = "the handler failed; the server's log says why";
 use crate::supervisor::panic_message;
 
 /// Adds [`CatchPanic`] to a service.
@@ -64,7 +67,7 @@ where
                 let message = panic_message(payload.as_ref());
                 tracing::error!(method = uri.path(), panic = message, "handler panicked");
                 // The message may contain internal details, so only the log contains it.
-                Ok(status_response(Status::internal("the handler failed; the server's log says why")))
+                Ok(status_response(Status::internal(PANIC_MESSAGE)))
             })
         })
     }

@@ -21,23 +21,29 @@ use tower::{Layer, Service};
 use super::span::ServerSpan;
 use crate::methods::MethodKind;
 use crate::metrics::{CallMetrics, MethodStats};
+use crate::server::{CallObserver, ObservedCall};
 
 /// Adds [`Trace`] to a service.
 #[derive(Clone, Debug)]
 pub struct TraceLayer {
     metrics: CallMetrics,
     tracer: Option<SdkTracer>,
+    observer: Option<Arc<dyn CallObserver>>,
 }
 
 impl TraceLayer {
     /// Counts calls in `metrics`. Calls get spans if the process exports spans when this layer is made.
     pub fn new(metrics: CallMetrics) -> Self {
-        Self { metrics, tracer: crate::telemetry::server_tracer() }
+        Self { metrics, tracer: crate::telemetry::server_tracer(), observer: None }
+    }
+
+    pub(crate) fn with_observer(self, observer: Option<Arc<dyn CallObserver>>) -> Self {
+        Self { observer, ..self }
     }
 
     #[cfg(test)]
     pub(crate) fn with_tracer(metrics: CallMetrics, tracer: SdkTracer) -> Self {
-        Self { metrics, tracer: Some(tracer) }
+        Self { metrics, tracer: Some(tracer), observer: None }
     }
 
     pub(crate) fn metrics(&self) -> &CallMetrics {
@@ -49,7 +55,12 @@ impl<S> Layer<S> for TraceLayer {
     type Service = Trace<S>;
 
     fn layer(&self, inner: S) -> Trace<S> {
-        Trace { inner, metrics: self.metrics.clone(), tracer: self.tracer.clone() }
+        Trace {
+            inner,
+            metrics: self.metrics.clone(),
+            tracer: self.tracer.clone(),
+            observer: self.observer.clone(),
+        }
     }
 }
 
@@ -57,8 +68,8 @@ impl<S> Layer<S> for TraceLayer {
 ///
 /// - **Unary calls** count when their trailers are written, with their code and duration.
 /// - **Streams** count when they are accepted or refused. Their messages and their end are not observed,
-///   because that would have a cost for each message. Only a stream with a recorded span is observed until
-///   its end.
+///   because that would have a cost for each message. Only a stream with a recorded span or an observer is
+///   watched until its end.
 ///
 /// The handler runs in the context of the span until the response headers. So the effects of a stream's
 /// messages belong to the traces that the messages name, not to the stream's trace.
@@ -67,6 +78,7 @@ pub struct Trace<S> {
     inner: S,
     metrics: CallMetrics,
     tracer: Option<SdkTracer>,
+    observer: Option<Arc<dyn CallObserver>>,
 }
 
 // === impl Trace ===
@@ -84,7 +96,8 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let observed = self.observer.as_ref().and_then(|observer| observer.begin(&mut request));
         let stats = self.metrics.of(request.uri().path());
         let kind = stats.kind;
         let tracer = self.tracer.as_ref();
@@ -101,17 +114,25 @@ where
                 Some(context) => response.with_context(context).await?,
                 None => response.await?,
             };
+            if let Some(observed) = &observed {
+                // The observer's log lines belong to the call's trace.
+                let _attached = call.span.as_ref().map(|span| span.context().attach());
+                observed.answered(&response);
+            }
             let code = code_in(response.headers());
             Ok(match (kind, code) {
-                (MethodKind::Unary, None) => response.map(|body| Body::new(TracedBody { inner: body, call })),
+                (MethodKind::Unary, None) => {
+                    response.map(|body| Body::new(TracedBody { inner: body, call, observed: None }))
+                }
                 (MethodKind::Unary, Some(code)) => {
                     call.ended(code);
                     response
                 }
                 (MethodKind::Streaming, code) => {
                     call.begun(code);
-                    if code.is_none() && call.span.as_ref().is_some_and(ServerSpan::is_recording) {
-                        response.map(|body| Body::new(TracedBody { inner: body, call }))
+                    let has_span = call.span.as_ref().is_some_and(ServerSpan::is_recording);
+                    if code.is_none() && (has_span || observed.is_some()) {
+                        response.map(|body| Body::new(TracedBody { inner: body, call, observed }))
                     } else {
                         response
                     }
@@ -173,13 +194,27 @@ impl Drop for Call {
     }
 }
 
-/// The body of a unary response, or of a stream with a span. Reads the code from the trailers.
+/// The body of a unary response, or of a stream with a span or an observer. Reads the code from the trailers.
 struct TracedBody {
     inner: Body,
     call: Call,
+    /// Only for a stream.
+    observed: Option<Arc<dyn ObservedCall>>,
 }
 
 // === impl TracedBody ===
+
+impl TracedBody {
+    fn ended(&mut self, code: Code, status: impl FnOnce() -> Option<Status>) {
+        if code != Code::Ok
+            && let Some(observed) = self.observed.take()
+            && let Some(status) = status()
+        {
+            observed.stream_failed(&status);
+        }
+        self.call.ended(code);
+    }
+}
 
 impl HttpBody for TracedBody {
     type Data = Bytes;
@@ -193,10 +228,12 @@ impl HttpBody for TracedBody {
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
                 if let Some(trailers) = frame.trailers_ref() {
-                    self.call.ended(code_in(trailers).unwrap_or(Code::Unknown));
+                    self.ended(code_in(trailers).unwrap_or(Code::Unknown), || {
+                        Status::from_header_map(trailers)
+                    });
                 }
             }
-            Poll::Ready(Some(Err(status))) => self.call.ended(status.code()),
+            Poll::Ready(Some(Err(status))) => self.ended(status.code(), || Some(status.clone())),
             Poll::Ready(None) => self.call.ended(Code::Unknown),
             Poll::Pending => {}
         }

@@ -15,7 +15,7 @@ use super::addresses::Addresses;
 use super::connection::Shared;
 use super::routes::RoutesBuilder;
 use super::windows::Windows;
-use super::{HealthHandle, Routes, ServerConfig, ServerConfigError, WebFront, accept};
+use super::{CallObserver, HealthHandle, Routes, ServerConfig, ServerConfigError, WebFront, accept};
 use crate::Shutdown;
 use crate::layers::deadline::DeadlineLayer;
 use crate::layers::stall::StallGuard;
@@ -150,13 +150,20 @@ impl GrpcServerBuilder {
             methods: Arc::new(methods),
             health: HealthHandle::new(reporter, self.names),
             web: None,
+            observer: None,
         })
     }
 
     fn reflection(&self) -> tonic_reflection::server::Builder<'static> {
         use tonic_reflection::server::Builder;
-        // Tools need the second set to show the details of errors.
-        let standard = [tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_types::pb::FILE_DESCRIPTOR_SET];
+        let standard = [
+            tonic_health::pb::FILE_DESCRIPTOR_SET,
+            // Each version lists the other one, and tools describe every service that is listed.
+            tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+            tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+            // Tools need these to show the details of errors.
+            tonic_types::pb::FILE_DESCRIPTOR_SET,
+        ];
         let sets = self.descriptors.iter().copied().chain(standard);
         let builder = sets.fold(Builder::configure(), Builder::register_encoded_file_descriptor_set);
         // The descriptors also have the services of other ports.
@@ -174,6 +181,7 @@ pub struct GrpcServer {
     metrics: CallMetrics,
     health: HealthHandle,
     web: Option<Arc<dyn WebFront>>,
+    observer: Option<Arc<dyn CallObserver>>,
 }
 
 impl GrpcServer {
@@ -193,6 +201,12 @@ impl GrpcServer {
     #[must_use]
     pub fn behind(self, name: impl Into<String>, front: Arc<dyn WebFront>) -> GrpcServer {
         GrpcServer { name: name.into(), web: Some(front), ..self }
+    }
+
+    /// Tells `observer` about each call.
+    #[must_use]
+    pub fn observed_by(self, observer: Arc<dyn CallObserver>) -> GrpcServer {
+        GrpcServer { observer: Some(observer), ..self }
     }
 
     /// A handle to change the reported health, also while serving.
@@ -228,7 +242,7 @@ impl GrpcServer {
     /// Connections that are still open at the deadline are closed. The result contains their number.
     pub async fn serve(self, incoming: Incoming, shutdown: Shutdown) -> Drained {
         let shared = Arc::new(Shared {
-            trace: TraceLayer::new(self.metrics),
+            trace: TraceLayer::new(self.metrics).with_observer(self.observer),
             stall: StallGuard::new(self.config.stall_timeout, Arc::clone(&self.methods)),
             deadline: DeadlineLayer::new(self.config.unary_timeout, self.methods),
             windows: Windows::new(self.config.receive_window_budget),

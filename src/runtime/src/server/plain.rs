@@ -32,16 +32,17 @@ impl std::fmt::Debug for Accepted {
 }
 
 /// Runs `serve` in a task for each connection until `shutdown`, and then waits for these tasks. They must end
-/// soon after `shutdown`.
+/// soon after `shutdown`. `refusals` counts the connections that a limit refuses.
 pub async fn serve_connections<F: Future<Output = ()> + Send>(
     incoming: Incoming,
     config: &ServerConfig,
+    refusals: &Refusals,
     shutdown: &Shutdown,
     serve: impl Fn(Accepted) -> F + Clone + Send + 'static,
 ) {
-    let (addresses, refusals, connections) =
-        (Addresses::new(config), Refusals::default(), TaskTracker::new());
-    let gate = Gate { max_connections: config.max_connections, addresses: &addresses, refusals: &refusals };
+    let addresses = Addresses::new(config);
+    let connections = TaskTracker::new();
+    let gate = Gate { max_connections: config.max_connections, addresses: &addresses, refusals };
     let (handshake_timeout, warnings) = (config.handshake_timeout, Arc::new(LogLimit::default()));
     accept(incoming, gate, &connections, shutdown, move |tls, Connection { io, remote, .. }, admitted, _| {
         let (serve, admitted, warnings) = (serve.clone(), Arc::new(admitted), Arc::clone(&warnings));

@@ -1,5 +1,7 @@
 //! [`Refusals`]: counts what the limits for unknown callers refuse, and logs a part of it.
 
+use crate::metrics::REFUSED;
+use crate::observe::Samples;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,7 +35,7 @@ const LIMITS: [(Limit, &str); 4] = [
 
 /// The refusals of one server.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub struct Refusals {
     counts: [AtomicU64; LIMITS.len()],
     /// The time of the last log line about each limit.
     logged: Mutex<[Option<Instant>; LIMITS.len()]>,
@@ -82,6 +84,13 @@ impl Refusals {
     /// The number of refusals by the limit's name.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         LIMITS.iter().map(|(limit, name)| (*name, self.counts[*limit as usize].load(Ordering::Relaxed)))
+    }
+
+    /// Reports the counts. `port` distinguishes the servers of one service.
+    pub fn report(&self, port: &str, samples: &mut Samples<'_>) {
+        for (limit, refused) in self.counts() {
+            samples.count(&REFUSED, &[port, limit], refused);
+        }
     }
 
     /// Whether to log a refusal at `now`. If so, the next one is due only after [`MIN_LOG_INTERVAL`].

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use opentelemetry::Context;
+use opentelemetry::trace::{Link, SpanKind, TraceId};
+use opentelemetry::{Context, KeyValue};
 use opentelemetry_proto::tonic::Attributes;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_scope;
 use opentelemetry_sdk::error::OTelSdkResult;
-use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider, Span, SpanData, SpanProcessor};
+use opentelemetry_sdk::trace::{
+    Sampler, SamplingResult, SdkTracerProvider, ShouldSample, Span, SpanData, SpanProcessor,
+};
 
 use super::queue::Queue;
 use super::settings::Sampling;
@@ -56,7 +59,28 @@ fn sampler(Sampling { parent_based, share }: Sampling) -> Sampler {
     } else {
         Sampler::TraceIdRatioBased(share)
     };
-    if parent_based { Sampler::ParentBased(Box::new(root)) } else { root }
+    if parent_based { Sampler::ParentBased(Box::new(LinkBased(root))) } else { root }
+}
+
+/// Samples a span that links to a sampled one, and asks the inner sampler about all others. After a long wait, a
+/// link takes the place of the parent. A new decision would lose most of the traced records there.
+#[derive(Clone, Debug)]
+struct LinkBased(Sampler);
+
+impl ShouldSample for LinkBased {
+    fn should_sample(
+        &self,
+        parent: Option<&Context>,
+        trace_id: TraceId,
+        name: &str,
+        kind: &SpanKind,
+        attributes: &[KeyValue],
+        links: &[Link],
+    ) -> SamplingResult {
+        let has_sampled_link = links.iter().any(|link| link.span_context.is_sampled());
+        let sampler = if has_sampled_link { &Sampler::AlwaysOn } else { &self.0 };
+        sampler.should_sample(parent, trace_id, name, kind, attributes, links)
+    }
 }
 
 /// One request with these spans.

@@ -48,6 +48,11 @@ impl Bundles {
         self.cache.bytes()
     }
 
+    /// The bytes of all successful downloads so far.
+    pub fn downloaded_bytes(&self) -> u64 {
+        self.cache.downloaded_bytes()
+    }
+
     /// Reads and decodes a range of a bundle.
     pub async fn get<T>(
         &self,

@@ -75,7 +75,11 @@ impl AdminService for FakeController {
             set: request.set.clone(),
             remove: request.unset,
         }))?;
-        Ok(Answer::new(v1::AlterConfigsResponse { configs: request.set, metadata_version }))
+        Ok(Answer::new(v1::AlterConfigsResponse {
+            configs: request.set,
+            metadata_version,
+            ..Default::default()
+        }))
     }
 
     async fn list_deleted_topics(

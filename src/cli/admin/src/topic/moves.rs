@@ -82,6 +82,7 @@ pub async fn reassign(global: &Global, admin: &Admin, asked: Reassign) -> Result
             });
         }
     }
+    super::durability::warn_after_change(admin, &topic).await;
     if wait {
         return wait_for(global, admin, &[topic]).await;
     }

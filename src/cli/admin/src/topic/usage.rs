@@ -24,6 +24,10 @@ struct Figures {
     /// Whether a partition has no leader that answers. The size is then not known.
     lacks_partitions: bool,
     log_bytes: u64,
+    /// The size on the disks and in the object store.
+    total_bytes: u64,
+    /// Whether an older broker has records in the object store. It does not report the total size.
+    lacks_total: bool,
     offsets: u64,
     /// Whether the topic uses the object store, or has records there.
     uses_store: bool,
@@ -39,6 +43,11 @@ impl Figures {
     fn known(&self, sum: u64) -> Option<u64> {
         (!self.lacks_partitions).then_some(sum)
     }
+
+    /// The size on the disks and in the object store, if it is known.
+    fn total(&self) -> Option<u64> {
+        if self.lacks_total { None } else { self.known(self.total_bytes) }
+    }
 }
 
 /// Shows these topics. Without names, shows all.
@@ -53,6 +62,8 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
         let sum = figures.entry(key.0.clone()).or_default();
         sum.led_partitions += now.led_partitions;
         sum.log_bytes += now.log_bytes;
+        sum.total_bytes += now.total_bytes.unwrap_or(now.log_bytes);
+        sum.lacks_total |= now.total_bytes.is_none() && now.remote_bytes > 0;
         sum.offsets += now.offsets;
         sum.remote_bytes += now.remote_bytes;
         sum.upload_lag_bytes += now.upload_lag_bytes;
@@ -80,23 +91,26 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
     }
     match global.output {
         OutputFormat::Json => print_json(&figures.iter().map(to_json).collect()),
-        OutputFormat::Text => {
-            let head = ["TOPIC", "SIZE", "OFFSETS", "RECORDS IN/S", "MB IN/S", "RECORDS OUT/S", "MB OUT/S"];
-            let has_store = figures.values().any(|sum| sum.uses_store);
-            let head = head
-                .into_iter()
-                .chain(["REMOTE", "NOT UPLOADED", "UPLOAD LAG"].into_iter().filter(|_| has_store));
-            let row = |topic| {
-                to_row(topic)
-                    .into_iter()
-                    .chain(store_cells(topic).into_iter().filter(|_| has_store))
-                    .collect()
-            };
-            print_lines(table(&Vec::from_iter(
-                [head.map(str::to_owned).collect()].into_iter().chain(figures.iter().map(row)),
-            )))
-        }
+        OutputFormat::Text => print_lines(table(&to_rows(&figures))),
     }
+}
+
+/// The heading and the rows of the table. It has the object store's columns only if a topic uses the store.
+fn to_rows(figures: &BTreeMap<String, Figures>) -> Vec<Vec<String>> {
+    let has_store = figures.values().any(|sum| sum.uses_store);
+    let mut head = vec!["TOPIC", "SIZE", "OFFSETS", "RECORDS IN/S", "MB IN/S", "RECORDS OUT/S", "MB OUT/S"];
+    if has_store {
+        head.extend(["REMOTE", "NOT UPLOADED", "UPLOAD LAG", "ON DISK"]);
+    }
+    let mut rows = vec![Vec::from_iter(head.into_iter().map(str::to_owned))];
+    for topic in figures {
+        let mut row = to_row(topic);
+        if has_store {
+            row.extend(store_cells(topic));
+        }
+        rows.push(row);
+    }
+    rows
 }
 
 async fn measure(admin: &Admin, names: &[String]) -> Result<Measured, CliError> {
@@ -116,6 +130,7 @@ fn to_json((name, figures): (&String, &Figures)) -> Value {
     json!({
         "name": name,
         "log_bytes": figures.known(figures.log_bytes),
+        "total_bytes": figures.total(),
         "offsets": figures.known(figures.offsets),
         "remote_bytes": figures.known(figures.remote_bytes),
         "upload_lag_bytes": figures.known(figures.upload_lag_bytes),
@@ -131,9 +146,7 @@ fn to_row((name, figures): (&String, &Figures)) -> Vec<String> {
     let [records_in, bytes_in, records_out, bytes_out] = figures.per_second;
     vec![
         name.clone(),
-        figures
-            .known(figures.log_bytes)
-            .map_or("unknown".to_owned(), |bytes| format!("{:.1} MB", bytes as f64 / 1e6)),
+        figures.total().map_or("unknown".to_owned(), megabytes),
         figures.known(figures.offsets).map_or("unknown".to_owned(), |offsets| offsets.to_string()),
         format!("{records_in:.0}"),
         format!("{:.2}", bytes_in / 1e6),
@@ -142,7 +155,11 @@ fn to_row((name, figures): (&String, &Figures)) -> Vec<String> {
     ]
 }
 
-fn store_cells((_, figures): (&String, &Figures)) -> [String; 3] {
+fn megabytes(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / 1e6)
+}
+
+fn store_cells((_, figures): (&String, &Figures)) -> [String; 4] {
     let cell = |value: u64, divisor: f64, unit: &str| match figures.known(value) {
         _ if !figures.uses_store => "-".to_owned(),
         Some(value) => format!("{:.1} {unit}", value as f64 / divisor),
@@ -152,5 +169,6 @@ fn store_cells((_, figures): (&String, &Figures)) -> [String; 3] {
         cell(figures.remote_bytes, 1e6, "MB"),
         cell(figures.upload_lag_bytes, 1e6, "MB"),
         cell(figures.upload_lag_ms, 1e3, "s"),
+        figures.known(figures.log_bytes).map_or("unknown".to_owned(), megabytes),
     ]
 }

@@ -5,6 +5,7 @@ use super::plan::{Outgoing, Plan};
 use crate::batches::batch_of;
 use crate::copy::{Origin, mark};
 use crate::letter::{Letter, remove_instructions};
+use crate::trace::copy_span;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
@@ -109,8 +110,11 @@ impl Redrive {
         }
         let bytes = batch.len();
         let partition = PartitionRef { topic: topic.name.to_string(), topic_id: Some(topic.id), index };
+        let span = copy_span(&self.queues.context, "redrive", &self.request.group_id, &partition, records);
         let request = AppendRequest { partition, records: NewRecords::Batch(batch), deadline: Some(until) };
-        self.queues.logs.append(request).await.map_err(|error| forbid_unsafe_retry(error, topic))?;
+        span.around(self.queues.logs.append(request))
+            .await
+            .map_err(|error| forbid_unsafe_retry(error, topic))?;
         self.caller.access.charge_write_quota(bytes);
         Ok(())
     }

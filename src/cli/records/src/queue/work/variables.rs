@@ -1,7 +1,9 @@
 //! The environment variables that describe a job to its command.
 
 use serde_json::{Value, json};
-use thalweg_client::proto::{Record, TraceContext};
+use thalweg_client::proto::TraceContext;
+use thalweg_client::trace::opentelemetry::Context;
+use thalweg_client::trace::opentelemetry::trace::TraceContextExt;
 use thalweg_client::{Job, trace};
 use thalweg_json::bytes_json;
 use tokio::process::Command;
@@ -27,7 +29,7 @@ pub fn describe_job(command: &mut Command, job: &Job, key: Option<&[u8]>) {
     if let Some(key) = key.filter(|key| key.len() <= MAX_KEY_BYTES).and_then(text) {
         command.env("QUEUE_KEY", key);
     }
-    if let Some(context) = trace_context(&job.record) {
+    if let Some(context) = trace_context(job) {
         command.env("TRACEPARENT", context.traceparent).env("TRACESTATE", context.tracestate);
     }
     set_headers(command, job);
@@ -59,11 +61,11 @@ fn header_variable(name: &[u8]) -> String {
     "QUEUE_HEADER_".chars().chain(name.iter().map(letter)).collect()
 }
 
-/// The context of the span that has sent the record, even if that span is not sampled.
-fn trace_context(record: &Record) -> Option<TraceContext> {
-    let header = |name: &str| record.stored_headers().find(|header| header.key == name.as_bytes())?.value;
-    let span =
-        trace::parse_bytes(header(trace::TRACEPARENT)?, header(trace::TRACESTATE).unwrap_or_default())?;
+/// The parent of the command's spans: the job's span if the worker exports spans, and otherwise the record's
+/// sender.
+fn trace_context(job: &Job) -> Option<TraceContext> {
+    let own = Context::map_current(|context| context.span().span_context().clone());
+    let span = if own.is_valid() { own } else { job.trace_context()? };
     let mut context = trace::to_wire(&span);
     context.tracestate.retain(|letter| letter != '\0');
     Some(context)

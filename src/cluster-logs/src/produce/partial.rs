@@ -1,0 +1,105 @@
+//! Decides whether a write to several partitions fails as a whole when some of them have failed (ADR 60).
+
+use thalweg_core::{ErrorCode, Offset, Retriable};
+use thalweg_proto::{ApiError, v1};
+
+/// The result for a partition whose records were not acknowledged.
+pub fn failed_result(partition: i32, error: &ApiError) -> v1::ProduceResult {
+    v1::ProduceResult {
+        partition,
+        base_offset: Offset::NONE.get(),
+        last_offset: Offset::NONE.get(),
+        log_append_time_ms: -1,
+        error: Some(error.to_proto()),
+        ..Default::default()
+    }
+}
+
+/// The response, or an error if all partitions have failed. With `fail_on_any_error`, one is enough.
+pub fn conclude(
+    mut response: v1::ProduceResponse,
+    fail_on_any_error: bool,
+) -> Result<v1::ProduceResponse, ApiError> {
+    let mut errors = Vec::new();
+    for result in &mut response.results {
+        let Some(field) = &mut result.error else { continue };
+        let error = with_index_in_request(ApiError::from_proto(field), result.partition, &response.positions);
+        *field = error.to_proto();
+        errors.push(error);
+    }
+    let has_success = errors.len() < response.results.len();
+    if has_success && !fail_on_any_error {
+        return Ok(response);
+    }
+    // A final error comes first, because each retry would fail again and repeat the other partitions.
+    let rank = |error: &&ApiError| (error.retriable() != Retriable::No, !is_in_doubt(error));
+    let Some(error) = errors.iter().min_by_key(rank).cloned() else { return Ok(response) };
+    let hides_doubt = !is_in_doubt(&error) && errors.iter().any(is_in_doubt);
+    Err(if has_success || hides_doubt { error.with_others_written() } else { error })
+}
+
+/// Whether records of the partition may be written despite this error.
+fn is_in_doubt(error: &ApiError) -> bool {
+    error.is_after_written()
+        || error.code == ErrorCode::Internal
+        || (error.retriable() != Retriable::No && error.maybe_written())
+}
+
+/// Converts the index of an invalid record among those of its partition to its index in the request.
+fn with_index_in_request(error: ApiError, partition: i32, positions: &[v1::RecordPosition]) -> ApiError {
+    let mut indexes = (0..positions.len()).filter(|index| positions[*index].partition == partition);
+    if !error.is_after_written()
+        && let Some((in_partition, why)) = error.record()
+        && let Some(in_request) = indexes.nth(in_partition)
+    {
+        return ApiError { field: error.field.clone(), ..ApiError::of_record(in_request, why) };
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ErrorCode::{MessageTooLarge, NotEnoughReplicas, RequestTimedOut, Throttled, WriteInterrupted};
+    use thalweg_proto::error::MAYBE_WRITTEN_TRAILER;
+
+    /// The code of the status for these results, and whether it says that records may be written.
+    fn status(codes: [Option<ErrorCode>; 2], fail_on_any_error: bool) -> Option<(ErrorCode, bool)> {
+        let results = codes
+            .map(|code| code.map(|code| failed_result(0, &ApiError::new(code, "no"))).unwrap_or_default());
+        let response = v1::ProduceResponse { results: results.into(), ..Default::default() };
+        let error = conclude(response, fail_on_any_error).err()?;
+        let status = error.to_status();
+        Some((error.code, status.metadata().get(MAYBE_WRITTEN_TRAILER).is_some_and(|value| value == "true")))
+    }
+
+    #[test]
+    fn a_write_without_a_success_fails_and_keeps_any_doubt() {
+        for (one, other, expected) in [
+            (MessageTooLarge, MessageTooLarge, (MessageTooLarge, false)),
+            (NotEnoughReplicas, NotEnoughReplicas, (NotEnoughReplicas, false)),
+            (NotEnoughReplicas, MessageTooLarge, (MessageTooLarge, false)),
+            (NotEnoughReplicas, RequestTimedOut, (RequestTimedOut, true)),
+            (RequestTimedOut, MessageTooLarge, (MessageTooLarge, true)),
+        ] {
+            assert_eq!(status([Some(one), Some(other)], false), Some(expected));
+            assert_eq!(status([Some(other), Some(one)], true), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_partial_write_fails_only_on_request_and_never_looks_unwritten() {
+        assert_eq!(status([None, None], true), None);
+        assert_eq!(status([None, Some(MessageTooLarge)], false), None);
+        assert_eq!(status([None, Some(MessageTooLarge)], true), Some((MessageTooLarge, true)));
+        assert_eq!(status([Some(Throttled), None], true), Some((WriteInterrupted, true)));
+    }
+
+    #[test]
+    fn an_invalid_record_has_its_index_in_the_request() {
+        let positions = [4, 7, 4, 7].map(|partition| v1::RecordPosition { partition, ..Default::default() });
+        let error =
+            with_index_in_request(ApiError::of_record(1, "no time").with_field("delay"), 7, &positions);
+        assert_eq!(error, ApiError::of_record(3, "no time").with_field("delay"));
+    }
+}

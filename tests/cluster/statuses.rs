@@ -1,0 +1,164 @@
+//! A caller that checks only the status of a call learns of failed items, and can pass on the ids that it gets.
+
+use crate::harness::{Api, Cluster, Dev, Setup, fetch_request, refused, within};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use thalweg_core::partitioner::partition_for_key;
+use thalweg_core::{ErrorCode, TopicId};
+use thalweg_proto::ApiError;
+use thalweg_proto::error::{FAIL_ON_ANY_ERROR_HEADER, MAYBE_WRITTEN_TRAILER, WARNING_HEADER};
+use thalweg_proto::v1::{
+    self, produce_request::Payload, produce_stream_ack::Outcome, produce_stream_response::Event,
+};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Request};
+
+const SMALL: usize = 5;
+const TOO_LARGE: usize = 5_000;
+
+/// A write to the topic `t` with a record of each size. Their keys select the partitions 0 and 1.
+fn write(sizes: [usize; 2]) -> v1::ProduceRequest {
+    let record = |(size, partition): (usize, i32)| {
+        let key = (0..=u8::MAX).find(|key| partition_for_key(&[*key], 2).get() == partition).unwrap();
+        v1::Record { key: Some(vec![key].into()), value: Some(vec![b'x'; size].into()), ..Default::default() }
+    };
+    let records = v1::RecordSet { records: sizes.into_iter().zip(0..).map(record).collect() };
+    v1::ProduceRequest { topic: "t".into(), payload: Some(Payload::Records(records)), ..Default::default() }
+}
+
+fn with_header<T>(message: T, value: &str) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(FAIL_ON_ANY_ERROR_HEADER, value.parse().unwrap());
+    request
+}
+
+fn values<'a>(metadata: &'a MetadataMap, name: &'static str) -> Vec<&'a str> {
+    metadata.get_all(name).iter().map(|value| value.to_str().unwrap()).collect()
+}
+
+/// The error of a write on a stream with this value of the header.
+async fn error_on_stream(api: &Api, request: v1::ProduceRequest, header: &str) -> Option<ApiError> {
+    let requests =
+        tokio_stream::once(v1::ProduceStreamRequest { produce: Some(request), ..Default::default() });
+    let mut answers =
+        api.producer.clone().produce_stream(with_header(requests, header)).await.unwrap().into_inner();
+    loop {
+        if let Some(Event::Ack(ack)) = within("an ack", answers.message()).await.unwrap().unwrap().event {
+            return match ack.outcome.unwrap() {
+                Outcome::Response(_) => None,
+                Outcome::Error(error) => Some(ApiError::from_proto(&error)),
+            };
+        }
+    }
+}
+
+async fn check_write_without_success(api: &Api) {
+    let error =
+        refused(api.produce(write([TOO_LARGE; 2])).await, Code::InvalidArgument, ErrorCode::MessageTooLarge);
+    assert!(!error.is_after_written(), "{error}");
+    assert_eq!(error_on_stream(api, write([TOO_LARGE; 2]), "false").await, Some(error));
+
+    let unacknowledged = v1::ProduceRequest { acks: v1::Acks::None.into(), ..write([TOO_LARGE; 2]) };
+    let answer = api.producer.clone().produce(with_header(unacknowledged, "true")).await.unwrap();
+    assert_eq!(
+        values(answer.metadata(), WARNING_HEADER)[0],
+        "fail_on_any_error has no effect with ACKS_NONE"
+    );
+    assert_eq!(api.end_offset("t", 0).await, 0);
+}
+
+async fn check_partial_write(api: &Api) {
+    let mut producer = api.producer.clone();
+    let partial = write([SMALL, TOO_LARGE]);
+    let answer = producer.produce(partial.clone()).await.unwrap();
+    let warning = "partition 1 failed (MESSAGE_TOO_LARGE); check the errors in the response";
+    assert_eq!(values(answer.metadata(), WARNING_HEADER), [warning]);
+    assert!(answer.get_ref().positions.iter().map(|position| position.offset).eq([0, -1]));
+    assert_eq!(error_on_stream(api, partial.clone(), "false").await, None);
+
+    for (fail_on_any_error, header) in [(true, "false"), (false, "true")] {
+        let request = v1::ProduceRequest { fail_on_any_error, ..partial.clone() };
+        let status = producer.produce(with_header(request.clone(), header)).await.unwrap_err();
+        assert_eq!(status.code(), Code::InvalidArgument);
+        assert_eq!(values(status.metadata(), MAYBE_WRITTEN_TRAILER), ["true"]);
+        assert_eq!(error_on_stream(api, request, header).await, ApiError::from_status(&status));
+    }
+    assert_eq!(api.end_offset("t", 0).await, 6, "each call has written its small record once");
+
+    let answer = producer.produce(with_header(write([SMALL; 2]), "true")).await.unwrap();
+    assert!(!answer.metadata().contains_key(WARNING_HEADER));
+    assert_eq!(api.end_offset("t", 1).await, 1);
+}
+
+async fn check_other_items(api: &Api) {
+    let mut admin = api.admin.clone();
+    let create = |names: [&str; 2]| v1::CreateTopicsRequest {
+        topics: names.map(|name| v1::NewTopic { name: name.into(), ..Default::default() }).into(),
+        validate_only: false,
+    };
+    let answer = admin.create_topics(create(["b\u{e4}d\n", "t"])).await.unwrap();
+    let warning = "topic b?d? and 1 more failed (INVALID_TOPIC_NAME); check the errors in the response";
+    assert_eq!(values(answer.metadata(), WARNING_HEADER), [warning]);
+
+    let misspelled = admin.create_topics(with_header(create(["new", "t"]), "yes")).await;
+    refused(misspelled, Code::InvalidArgument, ErrorCode::InvalidRequest);
+    let partial = admin.create_topics(with_header(create(["new", "t"]), "true")).await;
+    let error = refused(partial, Code::AlreadyExists, ErrorCode::TopicAlreadyExists);
+    assert!(error.message.starts_with("topic t failed: "), "{error}");
+    let both = v1::DescribeTopicsRequest { names: vec!["new".into(), "t".into()] };
+    admin.describe_topics(with_header(both, "true")).await.unwrap();
+}
+
+async fn check_topic_ids(api: &Api) {
+    let mut admin = api.admin.clone();
+    let described = admin.describe_topics(v1::DescribeTopicsRequest { names: vec!["t".into()] }).await;
+    let digits = described.unwrap().into_inner().results.remove(0).topic.unwrap().topic_id;
+    let id: TopicId = digits.parse().unwrap();
+    let write_to = |form: &[u8]| v1::ProduceRequest { topic_id: form.to_vec().into(), ..write([SMALL; 2]) };
+    for form in [id.0.to_vec(), STANDARD.decode(&digits).unwrap(), digits.into_bytes()] {
+        api.produce(write_to(&form)).await.unwrap();
+        assert_eq!(error_on_stream(api, write_to(&form), "true").await, None);
+        let mut fetch = fetch_request("t", 0, 0);
+        fetch.partitions[0].topic_id = form.into();
+        api.consumer.clone().fetch(fetch).await.unwrap();
+    }
+    refused(api.produce(write_to(&[b'7'; 32])).await, Code::NotFound, ErrorCode::UnknownTopic);
+
+    admin
+        .delete_topics(v1::DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() })
+        .await
+        .unwrap();
+    let purge = v1::PurgeDeletedTopicRequest { name: "t".into(), topic_id: STANDARD.encode(id.0) };
+    assert_eq!(admin.purge_deleted_topic(purge).await.unwrap().into_inner().topic_ids, [id.to_string()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_items_give_a_warning_or_a_status() {
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic("t", 2, &[("max.message.bytes", "2000")]).await;
+    check_write_without_success(&api).await;
+    check_partial_write(&api).await;
+    check_other_items(&api).await;
+    check_topic_ids(&api).await;
+}
+
+#[test]
+#[ignore = "slow"]
+fn forwarded_writes_have_the_same_statuses() {
+    let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });
+    let create = "topic create t --partitions 2 --replication-factor 1 --config max.message.bytes=2000";
+    cluster.cli(&Vec::from_iter(create.split(' '))).run().ok();
+    let partitions = cluster.await_in_sync("t");
+    assert_ne!(partitions[0].leader, partitions[1].leader);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let api = runtime.block_on(cluster.api(partitions[0].leader));
+    runtime.block_on(check_write_without_success(&api));
+    runtime.block_on(check_partial_write(&api));
+
+    // The error of the partition without a leader would say that a retry is safe.
+    cluster.broker(partitions[1].leader).kill();
+    let request = v1::ProduceRequest { fail_on_any_error: true, timeout_ms: 1_000, ..write([SMALL; 2]) };
+    let status = runtime.block_on(api.produce(request)).unwrap_err();
+    assert_eq!(values(status.metadata(), MAYBE_WRITTEN_TRAILER), ["true"], "{status:?}");
+}
