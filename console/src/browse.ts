@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { RecordOutcome } from "../gen/consumer_pb.js";
 import { type Failure, toFailure } from "./api.js";
 import { pause } from "./load.js";
-import { Reader, type Row, type Source, type Start } from "./reader.js";
+import { type Decodable, Reader, type Row, type Source, type Start } from "./reader.js";
 
 /** The number of records that each step adds. */
 const PAGE = 50;
@@ -61,7 +61,7 @@ export function placeOf({ partition, record }: Row): string {
 }
 
 /** The bytes of a record's key, value and headers. */
-export function sizeOf({ record }: Row): number {
+export function sizeOf({ record }: Decodable): number {
   const headers = record.headers.reduce((total, { key, value }) => total + key.length + (value?.length ?? 0), 0);
   return (record.key?.length ?? 0) + (record.value?.length ?? 0) + headers;
 }

@@ -20,6 +20,12 @@ export function plural(value: Numeric, one: string, many: string = `${one}s`): s
   return `${count(value)} ${Number(value) === 1 ? one : many}`;
 }
 
+/** A server's message as a sentence. A name keeps its first letter, and a command after a colon gets no full stop. */
+export function fullSentence(text: string): string {
+  const capitalized = text.replace(/^(?!thalweg )[a-z](?=[a-z]* )/, (first) => first.toUpperCase());
+  return /^$|[.?]$|(^|: )thalweg /.test(text) ? capitalized : `${capitalized}.`;
+}
+
 /** `1.5 MiB` */
 export function bytes(value: Numeric): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];

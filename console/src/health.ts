@@ -18,8 +18,8 @@ function subject(kind: string, members: { id: number | bigint }[]): string {
   return members.length === 1 ? `${kind} ${ids} is` : `${kind}s ${ids} are`;
 }
 
-/** The most urgent finding about the cluster. */
-export function assess(cluster: DescribeClusterResponse): Finding {
+/** The most urgent finding about the servers and partitions. `undefined` if they have no problem. */
+export function assess(cluster: DescribeClusterResponse): Finding | undefined {
   const down = cluster.brokers.filter((broker) => broker.fenced);
   const downAnd = (effect: string): string =>
     down.length > 0 ? `${subject("Broker", down)} down, and ${effect}` : effect;
@@ -65,6 +65,5 @@ export function assess(cluster: DescribeClusterResponse): Finding {
     const state = `Groups need ${plural(groupsWait.neededBrokers, "broker")}, and there are fewer.`;
     return { tone: "warning", state, next: "Start more brokers." };
   }
-  const state = "The cluster is healthy: all brokers run, and all replicas are in sync.";
-  return { tone: "good", state, next: "There is nothing to do." };
+  return undefined;
 }

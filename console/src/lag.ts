@@ -1,13 +1,13 @@
 /** Says why a group lags, as far as what was seen supports it. */
-import { type GroupPartition, GroupState } from "../gen/group_pb.js";
+import { type GroupDescription, type GroupPartition, GroupState } from "../gen/group_pb.js";
 import { ago, count, duration, plural, sum } from "./format.js";
 import type { Finding } from "./health.js";
-import { lastCommit, type Progress, type Seen, totalLag } from "./progress.js";
+import { hasOldCommit, lastCommit, type Progress, type Seen, STUCK_MS, totalLag } from "./progress.js";
 
-/** After this time with a record to read and no progress, a member seems stuck. */
-const STUCK_MS = 30_000;
 /** After this time before an open transaction, a group seems to wait for it. */
 const HELD_MS = 6000;
+/** After this time without a commit, a program that is no member seems to have stopped. */
+const SILENT_MS = 900_000;
 /** The time over which the lag is compared. Members commit only every few seconds. */
 const TREND_MS = 30_000;
 /** A lag that grows by fewer records shows no trend: they can have arrived just before a commit. */
@@ -35,9 +35,25 @@ const noOffsets: Check = ({ group }) => {
   return neutral("The group has no offsets that can be compared.", next);
 };
 
-const noLeader: Check = ({ group }) => {
+/** Whether the lag is not known, because the leader of a partition does not answer. */
+export function lacksLeader(group: GroupDescription): boolean {
   const isBlind = group.partitions.some((one) => one.committedOffset !== undefined && one.lag === undefined);
-  if (!isBlind && group.uncommitted.every((some) => some.records !== undefined)) return undefined;
+  return isBlind || group.uncommitted.some((some) => some.records === undefined);
+}
+
+/** Whether the group has no members, and no program seems to commit from outside. */
+function isAbandoned(group: GroupDescription): boolean {
+  return group.members.length === 0 && (!group.neverJoined || (lastCommit(group) ?? 0) < Date.now() - SILENT_MS);
+}
+
+/** Whether a member has unread records and no recent commit. It can be too early to say that the member hangs. */
+export function mayHang({ group, partitions }: Progress): boolean {
+  const isSilent = (seen: Seen): boolean => isWaiting(seen) && hasOldCommit(seen.partition);
+  return group.members.length > 0 && (group.uncommitted.length > 0 || partitions.some(isSilent));
+}
+
+const noLeader: Check = ({ group }) => {
+  if (!lacksLeader(group)) return undefined;
   const state = "The lag is not known, because the leader of a partition does not answer.";
   return { tone: "bad", state, next: "The overview shows which brokers are down." };
 };
@@ -57,10 +73,8 @@ const noMembers: Check = ({ group, samples }, behind) => {
     return neutral(`${behind}. It has no members, but its offsets advance.`, ofProgram);
   }
   if (group.neverJoined) {
-    return neutral(
-      `${behind}. It has never had a member, and its last commit was ${ago(lastCommit(group) ?? 0)}.`,
-      ofProgram,
-    );
+    const state = `${behind}. It has never had a member, and its last commit was ${ago(lastCommit(group) ?? 0)}.`;
+    return isAbandoned(group) ? warning(state, "Start its program, or delete the group.") : neutral(state, ofProgram);
   }
   return warning(
     `${behind}, because it has no members.`,
@@ -142,7 +156,8 @@ const uncommitted: Check = ({ group }) => {
   const cause = owner
     ? `The member ${owner} may commit rarely or never, may have started at the end, or may hang on its first record.`
     : "No member reads there now.";
-  return neutral(state, `So the lag there is not known. ${cause}`);
+  const next = `So the lag there is not known. ${cause}`;
+  return isAbandoned(group) ? warning(state, next) : neutral(state, next);
 };
 
 const moving: Check = ({ samples }, behind) => {

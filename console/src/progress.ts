@@ -7,6 +7,8 @@ import { sum } from "./format.js";
 
 /** The number of samples that are kept: ten minutes. */
 export const KEPT_SAMPLES = 300;
+/** After this time with a record to read and no progress, a member seems stuck. */
+export const STUCK_MS = 30_000;
 /** The most partitions in one question to the brokers, and in all questions of one look. */
 const ASKED_AT_ONCE = 100;
 const MAX_ASKED = 500;
@@ -64,6 +66,11 @@ export function lastCommit(group: GroupDescription): number | undefined {
   return group.partitions.reduce((newest, one) => Math.max(newest, Number(one.committedAtMs ?? 0)), 0) || undefined;
 }
 
+/** Whether the partition's offset was committed so long ago that its member may be stuck. */
+export function hasOldCommit({ committedAtMs = 0n }: GroupPartition): boolean {
+  return committedAtMs < Date.now() - STUCK_MS;
+}
+
 /** A name for a partition of a topic. */
 export function keyOf({ topic, partition }: { topic: string; partition: number }): string {
   return `${topic} ${partition}`;
@@ -100,11 +107,15 @@ async function lookAhead(asked: GroupPartition[], signal: AbortSignal): Promise<
   });
 }
 
-/** Adds a new description to what was seen. */
+/**
+ * Adds a new description to what was seen. It asks what follows the offsets of "all" partitions with lag, or only of
+ * the "stopped" ones: those that have no member or an old commit, or have not moved since the last description.
+ */
 export async function observe(
   group: GroupDescription,
   last: Progress | undefined,
   signal: AbortSignal,
+  examined: "all" | "stopped" = "all",
 ): Promise<Progress> {
   const before = new Map(last?.partitions.map((seen) => [keyOf(seen.partition), seen]));
   const unmoved = (partition: GroupPartition): Seen | undefined => {
@@ -116,7 +127,9 @@ export async function observe(
     const isSame = ahead === "records" || (ahead !== "transaction" && earlier?.logEndOffset === partition.logEndOffset);
     return partition.lag && isSame ? ahead : undefined;
   };
-  const unknown = group.partitions.filter((one) => one.lag && !stillAhead(one)).slice(0, MAX_ASKED);
+  const isExamined = (one: GroupPartition): boolean =>
+    examined === "all" || !one.memberId || hasOldCommit(one) || !!unmoved(one);
+  const unknown = group.partitions.filter((one) => one.lag && isExamined(one) && !stillAhead(one)).slice(0, MAX_ASKED);
   const told = new Map<GroupPartition, Ahead | undefined>();
   for (let from = 0; from < unknown.length; from += ASKED_AT_ONCE) {
     const asked = unknown.slice(from, from + ASKED_AT_ONCE);

@@ -1,5 +1,7 @@
 /** The figures of a queue, and its state in one sentence. */
+import type { CallOptions } from "@connectrpc/connect";
 import type { DescribeQueueResponse, QueuePartition } from "../gen/queue_pb.js";
+import { queues } from "./api.js";
 import { count, duration, plural, sum } from "./format.js";
 import type { Finding } from "./health.js";
 
@@ -9,6 +11,8 @@ export const DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name";
 export const PAUSED = "share.paused";
 /** The setting that delivers the records of a key one after the other. */
 export const ORDER_BY_KEY = "share.order.by.key";
+/** A record is too old if it is unfinished for longer. The alert has the same limit. */
+const TOO_OLD_MS = 3_600_000;
 
 /** The sums of some partitions. */
 export interface Totals {
@@ -40,47 +44,102 @@ export function deadLetterTopic(queue: DescribeQueueResponse): string {
   return queue.settings.find((setting) => setting.name === DEAD_LETTER_TOPIC)?.value ?? "";
 }
 
-/** The most urgent finding about a queue. With `mayMissTopics`, the user may lack the right to see some of its topics. */
-export function explainQueue(queue: DescribeQueueResponse, mayMissTopics: boolean): Finding {
-  const { partitions, workers, isPaused } = queue;
-  const { waiting, isPartial, locked, retrying, dead, oldestAgeMs } = totalsOf(partitions);
-  const [troubled, ...others] = partitions.filter((one) => one.problem);
-  if (troubled) {
-    const state = `In partition ${troubled.partition} of ${troubled.topic}, ${troubled.problem}.`;
-    const more = others.length > 0 ? plural(others.length, "other partition has", "other partitions have") : "";
-    return {
-      tone: "bad",
-      state,
-      next: more ? `${more} a problem too.` : "Repair the cause. The queue tries again by itself.",
-    };
+/** A queue's description, and the dead records that it does not count. */
+export interface QueueState {
+  queue: DescribeQueueResponse;
+  /** The number of dead records that only the dead-letter topic has. It is only loaded if no other record is dead. */
+  onlyInLetters: bigint;
+}
+
+/** Loads the state of a queue. */
+export async function loadQueue(groupId: string, call: CallOptions): Promise<QueueState> {
+  const queue = await queues.describeQueue({ groupId }, call);
+  const mayHaveLetters = !!deadLetterTopic(queue) && queue.partitions.some((one) => one.deadTotal > 0n);
+  if (!mayHaveLetters || totalsOf(queue.partitions).dead > 0) return { queue, onlyInLetters: 0n };
+  const { onlyInLetters } = await queues.listDeadRecords({ groupId, pageSize: 1 }, call);
+  return { queue, onlyInLetters };
+}
+
+/** A finding, with the tab of the queue's view that has its details. */
+type QueueFinding = Finding & { tab?: string };
+
+/** One possible finding. */
+type Check = (state: QueueState, totals: Totals) => QueueFinding | undefined;
+
+const problem: Check = ({ queue }) => {
+  const [troubled, ...others] = queue.partitions.filter((one) => one.problem);
+  if (!troubled) return undefined;
+  const state = `In partition ${troubled.partition} of ${troubled.topic}, ${troubled.problem}.`;
+  const more = `${plural(others.length, "other partition has", "other partitions have")} a problem too.`;
+  return { tone: "bad", state, next: others.length > 0 ? more : "Repair the cause. The queue tries again by itself." };
+};
+
+const noLeader: Check = ({ queue }) => {
+  if (queue.partitions.every((one) => one.logEndOffset !== undefined)) return undefined;
+  const state = "The number of waiting records is not known, because the leader of a partition does not answer.";
+  return { tone: "bad", state, next: "The overview shows which brokers are down." };
+};
+
+const backlog: Check = ({ queue }, { waiting, locked, oldestAgeMs = 0 }) => {
+  if (queue.isPaused) {
+    return { tone: "warning", state: "The queue is paused.", next: "“Resume” continues its deliveries." };
   }
-  if (partitions.some((one) => one.logEndOffset === undefined)) {
-    const state = "The number of waiting records is not known, because the leader of a partition does not answer.";
-    return { tone: "bad", state, next: "The overview shows which brokers are down." };
-  }
-  if (isPaused) return { tone: "warning", state: "The queue is paused.", next: "“Resume” continues its deliveries." };
-  if (partitions.length === 0) {
-    const state = mayMissTopics ? "The queue reads no topic that you may see." : "The queue reads no topic yet.";
-    return { tone: "neutral", state, next: "A topic appears when a worker asks for its records." };
-  }
-  const wait = plural(waiting, "record waits", "records wait");
-  if (waiting > 0 && locked === 0 && workers.length === 0) {
+  if (waiting > 0 && locked === 0 && queue.workers.length === 0) {
+    const state = `${plural(waiting, "record waits", "records wait")}, and no worker is connected.`;
     const next = "Start its workers. Workers that poll with Receive or over HTTP are not listed.";
-    return { tone: "warning", state: `${wait}, and no worker is connected.`, next };
+    return { tone: "warning", state, next };
   }
+  if (waiting + locked === 0 || oldestAgeMs <= TOO_OLD_MS) return undefined;
+  const state = `The oldest unfinished record is ${duration(oldestAgeMs)} old.`;
+  return { tone: "warning", state, next: "Add workers, or look for one that hangs." };
+};
+
+const deadRecords: Check = ({ onlyInLetters }, { dead }) => {
   if (dead > 0) {
     const next = "“Dead records” shows the reasons. Repair the cause, and send the records back.";
-    return { tone: "warning", state: `${plural(dead, "record is", "records are")} dead.`, next };
+    return { tone: "warning", state: `${plural(dead, "record is", "records are")} dead.`, next, tab: "dead" };
   }
-  if (waiting + locked + retrying > 0) {
-    const state = `${wait} for a worker, ${count(retrying)} for a retry, and ${plural(locked, "is", "are")} locked.`;
-    return { tone: "neutral", state, next: oldestAgeMs ? `The oldest is ${duration(oldestAgeMs)} old.` : "" };
+  if (onlyInLetters === 0n) return undefined;
+  const state = `${plural(onlyInLetters, "dead record is", "dead records are")} left in the dead-letter topic.`;
+  return { tone: "warning", state, next: "Redrive or discard the letters under “Dead records”.", tab: "dead" };
+};
+
+const unfinished: Check = (_, { waiting, locked, retrying, oldestAgeMs }) => {
+  if (waiting + locked + retrying === 0) return undefined;
+  const wait = plural(waiting, "record waits", "records wait");
+  const state = `${wait} for a worker, ${count(retrying)} for a retry, and ${plural(locked, "is", "are")} locked.`;
+  return { tone: "neutral", state, next: oldestAgeMs ? `The oldest is ${duration(oldestAgeMs)} old.` : "" };
+};
+
+const starting: Check = (_, { isPartial }) =>
+  isPartial ? { tone: "neutral", state: "The queue looks for its start in a partition.", next: "" } : undefined;
+
+const expired: Check = ({ queue }) => {
+  const records = sum(queue.partitions, (one) => one.expiredTotal);
+  if (records === 0) return undefined;
+  const state = `${plural(records, "record has", "records have")} expired unfinished since the queue was created.`;
+  return { tone: "warning", state, next: "The topic's setting retention.queues makes retention wait for the queue." };
+};
+
+/** All findings about a queue for the overview. */
+export function queueFindings(state: QueueState): QueueFinding[] {
+  const totals = totalsOf(state.queue.partitions);
+  const current = [problem, backlog, deadRecords].flatMap((check) => check(state, totals) ?? []);
+  const lost = expired(state, totals);
+  // That count never falls, so a warning would stay for ever.
+  return lost ? [...current, { ...lost, tone: "neutral" }] : current;
+}
+
+/** The most urgent finding about a queue. With `mayMissTopics`, the user may lack the right to see some of its topics. */
+export function explainQueue(state: QueueState, mayMissTopics: boolean): Finding {
+  const totals = totalsOf(state.queue.partitions);
+  for (const check of [problem, noLeader, backlog, deadRecords, unfinished, starting, expired]) {
+    const finding = check(state, totals);
+    if (finding) return finding;
   }
-  if (isPartial) return { tone: "neutral", state: "The queue looks for its start in a partition.", next: "" };
-  const expired = sum(partitions, (one) => one.expiredTotal ?? 0n);
-  if (expired > 0) {
-    const state = `No record waits, but ${plural(expired, "record has", "records have")} expired unfinished.`;
-    return { tone: "warning", state, next: "The topic's setting retention.queues makes retention wait for the queue." };
+  if (state.queue.partitions.length === 0) {
+    const none = mayMissTopics ? "The queue reads no topic that you may see." : "The queue reads no topic yet.";
+    return { tone: "neutral", state: none, next: "A topic appears when a worker asks for its records." };
   }
   const next = mayMissTopics ? "This holds for the topics that you may see." : "There is nothing to do.";
   return { tone: "good", state: "All records are done.", next };

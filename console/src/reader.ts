@@ -19,13 +19,17 @@ const MAX_FAILURES = 8;
 /** The note of a search that has gone on without the registry. */
 export const NO_REGISTRY = "The schema registry does not answer. Records are shown and searched as bytes.";
 
-/** A record with its partition, and with what has become of its transaction. */
-export interface Row {
-  partition: number;
+/** A record, and its JSON. */
+export interface Decodable {
   record: StoredRecord;
-  outcome: RecordOutcome;
   /** The key and the value as JSON. Absent: the broker was not asked, or could not reach the registry. */
   decoded?: DecodedRecord;
+}
+
+/** A record with its partition, and with what has become of its transaction. */
+export interface Row extends Decodable {
+  partition: number;
+  outcome: RecordOutcome;
 }
 
 /** Where reading begins. */
@@ -132,6 +136,28 @@ export async function readFirst(
     rest = sizeOf(result?.rest) > 0 ? result?.rest : undefined;
   }
   return undefined;
+}
+
+/** The result of reading one offset. Without a row and an error, the topic has no record there. */
+export interface Lookup {
+  row?: Row;
+  error?: string;
+}
+
+/** Reads and decodes single records in one step of a search. A result is `undefined` if the step did not get that far. */
+export async function readEach(
+  topic: string,
+  places: { partition: number; offset: bigint }[],
+  signal: AbortSignal,
+): Promise<(Lookup | undefined)[]> {
+  const source = { topic, filter: "", committedOnly: false };
+  const ranges = places.map(({ partition, offset }) => ({ partition, firstOffset: offset, endOffset: offset + 1n }));
+  const results = await search(source, ranges, { maxRecords: 1 }, { isOn: true, notes: new Set() }, signal);
+  return results.map((result) => {
+    const [row] = rowsOf(result);
+    if (!row && result.error) return { error: result.error.message };
+    return row || sizeOf(result.rest) === 0 ? { row } : undefined;
+  });
 }
 
 /** Reads the records that existed when it was opened, and those that arrive later. */

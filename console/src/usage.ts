@@ -20,6 +20,10 @@ export interface Rates {
 
 /** A topic, or all topics, on all brokers. */
 export interface Figures {
+  /** The size on the disks and in the object store. A record that is in both counts once. */
+  totalBytes: number;
+  /** Whether an older broker has records in the object store. `totalBytes` is then a lower bound. */
+  lacksTotal: boolean;
   logBytes: number;
   offsets: number;
   remoteBytes: number;
@@ -62,13 +66,16 @@ function figuresOf(topic: string, at: number, brokers: BrokerUsage[], last: Repo
     const [recordsIn, recordsOut] = [rate("recordsIn"), rate("recordsOut")];
     rates.push({ at, recordsIn, recordsOut, bytesIn: rate("bytesIn"), bytesOut: rate("bytesOut") });
   }
+  const usages = brokers.flatMap((broker) => find(broker, topic) ?? []);
   return {
-    logBytes: sum(brokers, (broker) => find(broker, topic)?.logBytes),
-    offsets: sum(brokers, (broker) => find(broker, topic)?.offsets),
-    remoteBytes: sum(brokers, (broker) => find(broker, topic)?.remoteBytes),
-    uploadLagBytes: sum(brokers, (broker) => find(broker, topic)?.uploadLagBytes),
-    uploadLagMs: Math.max(0, ...brokers.map((broker) => Number(find(broker, topic)?.uploadLagMs ?? 0))),
-    partitions: sum(brokers, (broker) => find(broker, topic)?.ledPartitions),
+    totalBytes: sum(usages, (one) => one.totalBytes ?? Math.max(Number(one.logBytes), Number(one.remoteBytes))),
+    lacksTotal: usages.some((one) => one.totalBytes === undefined && one.remoteBytes > 0n),
+    logBytes: sum(usages, (one) => one.logBytes),
+    offsets: sum(usages, (one) => one.offsets),
+    remoteBytes: sum(usages, (one) => one.remoteBytes),
+    uploadLagBytes: sum(usages, (one) => one.uploadLagBytes),
+    uploadLagMs: Math.max(0, ...usages.map((one) => Number(one.uploadLagMs))),
+    partitions: sum(usages, (one) => one.ledPartitions),
     rates,
   };
 }

@@ -30,6 +30,8 @@ export const open = cluster("OPEN");
 export const secured = cluster("SECURED");
 // Two brokers that copy slowly.
 export const pair = cluster("PAIR");
+// Three brokers. Only the tests of the overview use them, so no other test leaves a finding there.
+export const trio = cluster("TRIO");
 
 // Only the names under .test resolve, and they are this machine.
 const RULES = "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1";

@@ -193,4 +193,18 @@ test("a topic shows its size in the object store, and its records from there", (
     await sees(page, "In the object store");
     await sees(page, "Upload lag");
     await sees(page, "an old record");
+    const size = new RegExp(`^${JSON.parse(open.run("topic usage tiered -o json"))[0].remote_bytes} B$`);
+    await sees(page.locator(".stats > div", { hasText: "Size" }), size);
+    await link(page, "Partitions").click();
+    await page.getByRole("cell", { name: size }).waitFor();
+    await page.goto(`${open.url}/#/topics?q=tiered`);
+    await sees(page.getByRole("row", { name: /tiered/ }), size);
+
+    // A record that is on the disk and in the store counts once.
+    open.run("topic create twice -c remote.storage.enable=true -c remote.max.lag.ms=1");
+    open.run("produce twice", "an old record\n");
+    await page.goto(`${open.url}/#/topics/twice`);
+    for (const name of ["In the object store", "On the disks", "Size"]) {
+      await sees(page.locator(".stats > div", { hasText: name }), size);
+    }
   }));

@@ -13,6 +13,8 @@ const VIEWS: [name: string, link: string, loaded: string][] = [
   ["topic-groups", "topics/orders?tab=groups", "td time"],
   ["groups", "groups", "td time"],
   ["group", "groups/email", "[aria-label='List of offsets'] td"],
+  ["dead", "queues/invoicing?tab=dead", "td code"],
+  ["delayed", "topics/invoices?tab=delayed", "td code"],
   ["brokers", "brokers", "td progress"],
 ];
 /** The charts fill while a view is open. */

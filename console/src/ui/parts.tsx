@@ -2,7 +2,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect } from "preact/hooks";
 import type { Failure } from "../api.js";
-import { ago, exactTime } from "../format.js";
+import { ago, exactTime, fullSentence } from "../format.js";
 import type { Finding, Tone } from "../health.js";
 import type { Loading } from "../load.js";
 import { visible } from "../text.js";
@@ -86,6 +86,15 @@ export function Banner({ tone, state, next }: Finding): JSX.Element {
       </p>
     </div>
   );
+}
+
+/** A broker's warnings. Each names a risk, and after a semicolon its remedy. */
+export function Warnings({ of = [] }: { of?: string[] }): JSX.Element {
+  const banner = (warning: string): JSX.Element => {
+    const [risk = "", ...remedy] = warning.split("; ");
+    return <Banner key={warning} tone="warning" state={fullSentence(risk)} next={fullSentence(remedy.join("; "))} />;
+  };
+  return <>{of.map(banner)}</>;
 }
 
 /** A row of figures: each with its label, and a tone if it needs attention. */

@@ -1,16 +1,20 @@
 /** The dead records of a queue, which can be sent back or discarded. */
 import type { JSX } from "preact";
+import { useRef } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { DeadRecords, DescribeQueueResponse } from "../../gen/queue_pb.js";
-import { queues } from "../api.js";
+import { queues, toFailure } from "../api.js";
 import { count, plural } from "../format.js";
 import { useLoad } from "../load.js";
+import { topicsOf } from "../progress.js";
 import { deadLetterTopic } from "../queue.js";
+import { type Lookup, readEach } from "../reader.js";
 import { onGroup } from "../rights.js";
 import { href } from "../route.js";
 import { type Closable, Dialog, useActions } from "../ui/form.js";
 import { Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { type Column, Pages, Table } from "../ui/table.js";
+import { KeyPreview, ValuePreview } from "./preview.js";
 import { RedriveDialog } from "./redrive.js";
 
 const PAGE_SIZE = 50;
@@ -53,6 +57,49 @@ async function loadPage(groupId: string, token: string, signal: AbortSignal): Pr
   }
   const lastShown = rows.length > PAGE_SIZE ? rows[PAGE_SIZE - 1] : undefined;
   return { rows: rows.slice(0, PAGE_SIZE), next: lastShown ? tokenOf(lastShown) : "", onlyInLetters };
+}
+
+/** Whether reading the record again would change nothing. */
+function isFinal(lookup?: Lookup): boolean {
+  return !!lookup && !lookup.error && (!lookup.row || !!lookup.row.decoded);
+}
+
+/** The keys and values of these dead records, by their tokens. The list does not wait for them. */
+function useContents(rows: Dead[]): Map<string, Lookup | undefined> {
+  const known = useRef(new Map<string, Lookup | undefined>());
+  useLoad(rows.map(tokenOf).join(), async ({ signal }) => {
+    const contents = new Map(rows.map(tokenOf).map((token) => [token, known.current.get(token)]));
+    const missing = rows.filter((row) => !isFinal(contents.get(tokenOf(row))));
+    for (const topic of topicsOf(missing)) {
+      const wanted = missing.filter((row) => row.topic === topic);
+      const failed = (error: unknown): Lookup[] => wanted.map(() => ({ error: toFailure(error).message }));
+      const found = await readEach(topic, wanted, signal).catch(failed);
+      for (const [index, row] of wanted.entries()) contents.set(tokenOf(row), found[index]);
+    }
+    if (!signal.aborted) known.current = contents;
+  });
+  return known.current;
+}
+
+function Content({ of }: { of?: Lookup }): JSX.Element {
+  if (!of) return <None>…</None>;
+  if (!of.row)
+    return (
+      <None>
+        <Name text={of.error ?? "The topic no longer has the record."} />
+      </None>
+    );
+  return (
+    <>
+      <ValuePreview row={of.row} />
+      {!of.row.decoded && <small class="clipped warning">Not decoded: the schema registry does not answer</small>}
+      {of.row.record.key && (
+        <small class="clipped">
+          Key: <KeyPreview row={of.row} />
+        </small>
+      )}
+    </>
+  );
 }
 
 /** The link to a search for the copies of a dead record. */
@@ -116,6 +163,7 @@ interface ListProps {
 /** The tab with the dead records of the topics that the user may read. */
 export function DeadRecordList({ queue, after, onChanged }: ListProps): JSX.Element {
   const page = useLoad(after, ({ signal }) => loadPage(queue.groupId, after, signal));
+  const contents = useContents(page.value?.rows ?? []);
   const action = useActions(onGroup(AccessOperation.READ, queue.groupId));
   const letters = deadLetterTopic(queue);
   const reload = (): void => {
@@ -146,7 +194,7 @@ export function DeadRecordList({ queue, after, onChanged }: ListProps): JSX.Elem
           Offset {at}
         </a>
         <small>
-          {row.topic}, partition {partition}
+          {row.topic}, partition&nbsp;{partition}
         </small>
       </>
     );
@@ -162,6 +210,7 @@ export function DeadRecordList({ queue, after, onChanged }: ListProps): JSX.Elem
   const copies: Column<Dead>[] = letters ? [["Copy", copy, "wide-only"]] : [];
   const columns: Column<Dead>[] = [
     ["Record", record, "name"],
+    ["Value", (row) => <Content of={contents.get(tokenOf(row))} />, "value-preview clipped wide-only"],
     ["Deliveries", (row) => count(row.deliveryCount), "wide-only"],
     ["Reason", (row) => <Name text={row.reason} />, "prose"],
     ...copies,

@@ -1,21 +1,25 @@
 /** Delayed records: their counts, their list, their rescheduling and their cancellation. */
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { DelayedRecord, TopicDelays } from "../../gen/delay_pb.js";
-import { delays } from "../api.js";
+import { delays, toFailure } from "../api.js";
+import { LATE_DELIVERY_MS } from "../attention.js";
+import { sizeOf } from "../browse.js";
+import { decodeRows } from "../decode.js";
 import { cancelledText, delayMs, rescheduledText } from "../delay.js";
 import { bytes, count, duration, exactTime, localTime } from "../format.js";
 import { type Loading, useLoad } from "../load.js";
+import type { Decodable } from "../reader.js";
 import { onTopic } from "../rights.js";
-import { href, type Params } from "../route.js";
-import { preview } from "../text.js";
+import { href, hrefWith, type Params } from "../route.js";
 import { Action, type Closable, Dialog, Field, useActions, type Values } from "../ui/form.js";
 import { Badge, Banner, Card, Empty, Loaded, Name, None, Stats } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
+import { KeyPreview, ValuePreview } from "./preview.js";
+import { Panel, RecordParts } from "./record.js";
 
 const PAGE_SIZE = 50;
-/** The limit of the alert for lateness. */
-const LATE_MS = 60_000;
 
 /** Loads the counts of one topic, or of all if the name is empty. Topics without delayed records are left out. */
 export function useDelays(topic: string): Loading<TopicDelays[]> {
@@ -35,7 +39,7 @@ export function DelayStats({ of }: { of?: TopicDelays }): JSX.Element | null {
         ["Delayed records", count(of.records)],
         ["Their size", bytes(of.bytes)],
         ["Next due", <small key="due">{due(of.nextDueMs)}</small>],
-        ["Lateness", duration(of.latenessMs), of.latenessMs > LATE_MS ? "warning" : undefined],
+        ["Lateness", duration(of.latenessMs), of.latenessMs > LATE_DELIVERY_MS ? "warning" : undefined],
         ["Undeliverable", count(of.undeliverableRecords), of.undeliverableRecords > 0n ? "warning" : undefined],
       ]}
     />
@@ -114,18 +118,64 @@ function RescheduleDialog({ topic, id, onDone, close }: Required<CancelProps>): 
 }
 
 /** A delayed record, with a key that no other row has. */
-type Row = DelayedRecord & { key: string };
+type Row = DelayedRecord & Decodable & { key: string };
 
 /** Adds the keys. Each contains the id, so an open dialog keeps its id when the list changes. */
 function withKeys(records: DelayedRecord[]): Row[] {
-  return records.map((row, at) => ({
-    ...row,
-    key: `${records.slice(at).filter(({ id }) => id === row.id).length} ${row.id}`,
-  }));
+  return records.flatMap(({ record, ...row }, at) => {
+    const key = `${records.slice(at).filter(({ id }) => id === row.id).length} ${row.id}`;
+    return record ? [{ ...row, record, key }] : [];
+  });
 }
 
-function start(data: Uint8Array | undefined, most: number): JSX.Element {
-  return data ? <code>{preview(data, most).trim() || "(empty)"}</code> : <None />;
+interface DelayedPage {
+  rows: Row[];
+  /** The token of the next page. Empty on the last one. */
+  next: string;
+  /** Why some rows are not decoded. */
+  undecoded?: string;
+}
+
+/** Loads and decodes one page of a topic's delayed records, or of those with an id. */
+function usePage(topic: string, id: string, pageToken: string): Loading<DelayedPage> {
+  const request = { topic, id, pageToken, limit: PAGE_SIZE };
+  return useLoad<DelayedPage>(JSON.stringify(request), async (call, last) => {
+    const { records, nextPageToken: next } = await delays.listDelayedRecords(request, call);
+    const rows = withKeys(records);
+    try {
+      await decodeRows(rows, last?.rows ?? [], call.signal);
+      return { rows, next };
+    } catch (error) {
+      return { rows, next, undecoded: toFailure(error).message };
+    }
+  });
+}
+
+/** The panel with a delayed record. It keeps the record when that leaves the list. */
+function DelayedPanel({ topic, listed }: { topic: string; listed?: Row }): JSX.Element {
+  const [row] = useState(listed);
+  return (
+    <Panel title="Delayed record">
+      {row ? (
+        <>
+          <p class="muted sentence">
+            <Name text={row.id} /> · partition {row.partition} · {bytes(sizeOf(row))}
+          </p>
+          <RecordParts row={row} file={`${topic}-delayed`} />
+        </>
+      ) : (
+        <Empty title="This page does not list the record.">It may be delivered or cancelled.</Empty>
+      )}
+    </Panel>
+  );
+}
+
+function idLink({ id, key }: Row): JSX.Element {
+  return (
+    <a class="row-link" href={hrefWith({ record: key })}>
+      <Name text={id} />
+    </a>
+  );
 }
 
 interface ListProps {
@@ -135,9 +185,8 @@ interface ListProps {
 }
 
 /** The delayed records of a topic, the next one first. The topic may be deleted. */
-export function DelayedList({ topic, counts, params: { q = "", after = "" } }: ListProps): JSX.Element {
-  const request = { topic, id: q, pageToken: after, limit: PAGE_SIZE };
-  const page = useLoad(JSON.stringify(request), (call) => delays.listDelayedRecords(request, call));
+export function DelayedList({ topic, counts, params: { q = "", after = "", record } }: ListProps): JSX.Element {
+  const page = usePage(topic, q, after);
   const action = useActions(onTopic(AccessOperation.WRITE, topic));
   const reload = (): void => {
     page.reload();
@@ -156,11 +205,11 @@ export function DelayedList({ topic, counts, params: { q = "", after = "" } }: L
     </>
   );
   const columns: Column<Row>[] = [
-    ["Due", (row) => (row.undeliverable ? <Badge tone="warning">Undeliverable</Badge> : due(row.dueMs))],
-    ["Id", (row) => <Name text={row.id} />, "name"],
+    ["Due", (row) => (row.undeliverable ? <Badge tone="warning">Undeliverable</Badge> : due(row.dueMs)), "due"],
+    ["Id", idLink, "name"],
     ["Partition", (row) => row.partition, "number wide-only"],
-    ["Key", (row) => start(row.record?.key, 42), "prose wide-only"],
-    ["Value", (row) => start(row.record?.value, 81), "prose wide-only"],
+    ["Key", (row) => <KeyPreview row={row} />, "key-preview clipped wide-only"],
+    ["Value", (row) => <ValuePreview row={row} />, "value-preview clipped wide-only"],
     ["Actions", actions, "actions-cell"],
   ];
   const hasUndeliverable = !!counts.value?.[0]?.undeliverableRecords;
@@ -181,25 +230,34 @@ export function DelayedList({ topic, counts, params: { q = "", after = "" } }: L
           next="A new topic with its name does not get them. They stay until they are cancelled, or the topic is restored."
         />
       )}
-      <div class="card">
-        <div class="toolbar">
-          <Search label="Find by id" value={q} />
-          {hasUndeliverable && (
-            <Action label="Cancel undeliverable" needs={onTopic(AccessOperation.DELETE, topic)} dialog={dialog()} />
-          )}
+      {page.value?.undecoded && (
+        <Banner tone="warning" state="Some records are shown as bytes." next={page.value.undecoded} />
+      )}
+      <div class={record ? "with-record" : undefined}>
+        <div class="card">
+          <div class="toolbar">
+            <Search label="Find by id" value={q} />
+            {hasUndeliverable && (
+              <Action label="Cancel undeliverable" needs={onTopic(AccessOperation.DELETE, topic)} dialog={dialog()} />
+            )}
+          </div>
+          <Loaded from={page}>
+            {({ rows }) => (
+              <Table
+                label="List of delayed records"
+                rows={rows}
+                classOf={(row) => (row.key === record ? "selected" : undefined)}
+                columns={columns}
+                keyOf={(row) => row.key}
+                empty={empty}
+              />
+            )}
+          </Loaded>
+          <Pages after={after} next={page.value?.next ?? ""} />
         </div>
-        <Loaded from={page}>
-          {({ records }) => (
-            <Table
-              label="List of delayed records"
-              rows={withKeys(records)}
-              columns={columns}
-              keyOf={(row) => row.key}
-              empty={empty}
-            />
-          )}
-        </Loaded>
-        <Pages after={after} next={page.value?.nextPageToken ?? ""} />
+        {record && page.value && (
+          <DelayedPanel key={record} topic={topic} listed={page.value.rows.find((row) => row.key === record)} />
+        )}
       </div>
     </>
   );

@@ -1,5 +1,6 @@
 /** Sizes and rates, and why some are not known. */
 import type { JSX } from "preact";
+import { LATE_UPLOAD_MS } from "../attention.js";
 import { bytes, compact, count, duration } from "../format.js";
 import { Banner, None, Stats, Sum, Unknown } from "../ui/parts.js";
 import type { Figures, Report } from "../usage.js";
@@ -18,13 +19,12 @@ export function Size({
   partitions,
 }: {
   figures?: Figures;
-  of: "offsets" | "logBytes" | "remoteBytes" | "uploadLagBytes";
+  of: "offsets" | "totalBytes" | "logBytes" | "remoteBytes" | "uploadLagBytes";
   partitions: number;
 }): JSX.Element {
   if (!figures) return <None>…</None>;
-  return (
-    <Sum value={figures[of]} isPartial={figures.partitions < partitions} format={of === "offsets" ? count : bytes} />
-  );
+  const isPartial = figures.partitions < partitions || (of === "totalBytes" && figures.lacksTotal);
+  return <Sum value={figures[of]} isPartial={isPartial} format={of === "offsets" ? count : bytes} />;
 }
 
 /** The newest rate of a topic. */
@@ -40,9 +40,10 @@ export function StoreStats({ figures, partitions }: { figures?: Figures; partiti
   return (
     <Stats
       items={[
+        ["On the disks", <Size key="local" figures={figures} of="logBytes" partitions={partitions} />],
         ["In the object store", <Size key="remote" figures={figures} of="remoteBytes" partitions={partitions} />],
         ["Not uploaded", <Size key="lag" figures={figures} of="uploadLagBytes" partitions={partitions} />],
-        ["Upload lag", duration(figures.uploadLagMs)],
+        ["Upload lag", duration(figures.uploadLagMs), figures.uploadLagMs > LATE_UPLOAD_MS ? "warning" : undefined],
       ]}
     />
   );

@@ -6,11 +6,11 @@ import { type Browser, placeOf, useBrowser } from "../browse.js";
 import { count, exactTime, localTime, plural } from "../format.js";
 import type { Row, Start } from "../reader.js";
 import { hrefWith, type Params, setParams } from "../route.js";
-import type { Part } from "../schema.js";
-import { preview, previewJson, type Style } from "../text.js";
+import type { Style } from "../text.js";
 import { Icon } from "../ui/icon.js";
-import { Banner, Bar, Empty, Failed, Name, None, Waiting } from "../ui/parts.js";
+import { Banner, Bar, Empty, Failed, Waiting } from "../ui/parts.js";
 import { type Column, Search, Table } from "../ui/table.js";
+import { KeyPreview, ValuePreview } from "./preview.js";
 import { Outcome, RecordPanel } from "./record.js";
 import { Results } from "./results.js";
 
@@ -22,22 +22,6 @@ function startOf({ from, at = "" }: Params): Start {
 
 const STYLES: Style[] = ["Text", "Hex", "Integer", "Float"];
 
-/** The start of a key or value. It is the decoded JSON, unless the user has chosen a style. */
-function shown({ record, decoded }: Row, part: Part, most: number, style?: Style): string {
-  const [data, json] = [record[part], decoded?.[part]?.json];
-  if (json && !style) return previewJson(json, most);
-  return data ? preview(data, most, style) : "(null)";
-}
-
-/** Why a row does not decode. A number as a key often begins like an id, so a key counts only with a known schema. */
-function problemOf({ decoded }: Row): string {
-  const { key, value } = decoded ?? {};
-  if (value?.problem && value.schemaId !== undefined) return `Not decoded: ${value.problem}`;
-  const ambiguous = [value, key].find((part) => part?.message.includes(" or "));
-  if (ambiguous) return `It can be ${ambiguous.message}, and is shown as the first`;
-  return key?.problem && key.format ? `Key not decoded: ${key.problem}` : "";
-}
-
 function columnsOf({ keys, values }: Params): Column<Row>[] {
   const [keyStyle, valueStyle] = [keys, values].map((name) => STYLES.find((style) => style.toLowerCase() === name));
   return [
@@ -48,24 +32,12 @@ function columnsOf({ keys, values }: Params): Column<Row>[] {
     ],
     ["Partition", (row) => row.partition, "number small-number"],
     ["Offset", ({ record }) => count(record.offset), "number offset"],
-    [
-      "Key",
-      (row) => (row.record.key ? <code>{shown(row, "key", 81, keyStyle) || "(empty)"}</code> : <None />),
-      "key clipped",
-    ],
+    ["Key", (row) => <KeyPreview row={row} style={keyStyle} />, "key clipped"],
     [
       "Value",
       (row) => (
         <>
-          <Outcome row={row} />{" "}
-          <a class="row-link" href={hrefWith({ record: placeOf(row) })}>
-            <code>{shown(row, "value", 240, valueStyle).trim() || "(empty)"}</code>
-          </a>
-          {!valueStyle && problemOf(row) && (
-            <small class="clipped warning">
-              <Name text={problemOf(row)} />
-            </small>
-          )}
+          <Outcome row={row} /> <ValuePreview row={row} style={valueStyle} link={hrefWith({ record: placeOf(row) })} />
         </>
       ),
       "clipped",

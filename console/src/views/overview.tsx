@@ -1,18 +1,22 @@
 /** The state of the whole cluster. */
 import type { JSX } from "preact";
+import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { DescribeClusterResponse, Problem } from "../../gen/cluster_pb.js";
 import { admin, cluster } from "../api.js";
+import { durabilityConcern, gap, type Sight, summarize } from "../attention.js";
 import { bytes, compact, count } from "../format.js";
 import { assess } from "../health.js";
 import { useLoad } from "../load.js";
-import { describeRight, onCluster, useMay } from "../rights.js";
+import { Caller, describeRight, onCluster, useMay } from "../rights.js";
 import { href } from "../route.js";
+import { TIMEOUT_MS, useSurvey } from "../survey.js";
 import { Chart } from "../ui/chart.js";
 import { FilteredEmpty } from "../ui/filtered.js";
 import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Sum } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import { type Rates, type Report, useClusterUsage } from "../usage.js";
+import { Attention } from "./attention.js";
 import { BrokerTable } from "./brokers.js";
 import { UsageGaps } from "./figures.js";
 import { PartitionTable } from "./partitions.js";
@@ -89,9 +93,9 @@ function UnhealthyPartitions(): JSX.Element {
 function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Report }): JSX.Element {
   const { brokers, offlinePartitions: offline, underReplicatedPartitions: short } = state;
   const running = brokers.filter((broker) => !broker.fenced).length;
-  const stored = (
-    <Sum value={usage?.figures.get("")?.logBytes} isPartial={offline > 0 || !!usage?.silent.length} format={bytes} />
-  );
+  const total = usage?.figures.get("");
+  const isPartial = offline > 0 || !!usage?.silent.length || !!total?.lacksTotal;
+  const stored = <Sum value={total?.totalBytes} isPartial={isPartial} format={bytes} />;
   return (
     <Stats
       items={[
@@ -105,20 +109,31 @@ function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Rep
   );
 }
 
+function useSight(mayDescribeCluster: boolean | undefined): Sight {
+  const caller = useContext(Caller);
+  if (!caller?.principal || caller.isSuperUser) return "everything";
+  return mayDescribeCluster ? "cluster" : "resources";
+}
+
 /** The first view. */
 export function Overview(): JSX.Element {
-  const described = useLoad("cluster", (call) => cluster.describeCluster({}, call));
+  const described = useLoad("cluster", (call) => cluster.describeCluster({}, { ...call, timeoutMs: TIMEOUT_MS }));
   const first = useLoad("first topic", (call) => admin.listTopics({ pageSize: 1 }, call));
   const right = onCluster(AccessOperation.DESCRIBE);
   const mayDescribe = useMay(right);
-  const usage = useClusterUsage(mayDescribe === true).value;
+  const sight = useSight(mayDescribe);
+  const { value: usage, failure } = useClusterUsage(mayDescribe === true);
+  const survey = useSurvey({
+    concerns: described.value?.durabilityWarnings.map(durabilityConcern) ?? [],
+    gaps: failure ? [gap("Disks and rates", failure.message)] : [],
+  });
   const total = usage?.figures.get("");
   return (
     <Page title="Overview">
       <Loaded from={described}>
         {(state) => (
           <>
-            <Banner {...assess(state)} />
+            {!described.failure && <Banner {...(assess(state) ?? summarize(survey, sight))} />}
             {state.securityWarnings.map((warning) => (
               <Banner key={warning} tone="neutral" state="Security:" next={warning} />
             ))}
@@ -132,6 +147,7 @@ export function Overview(): JSX.Element {
             )}
             <UsageGaps report={usage} />
             <Figures state={state} usage={usage} />
+            {!described.failure && <Attention survey={survey} />}
             {mayDescribe === false ? (
               <Banner
                 tone="neutral"

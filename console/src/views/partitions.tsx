@@ -11,7 +11,7 @@ import { ORDER_BY_KEY } from "../queue.js";
 import { onTopic } from "../rights.js";
 import { href } from "../route.js";
 import { Action, type Closable, Dialog, Field, type Values } from "../ui/form.js";
-import { Badge, Banner, Card, None, Unknown } from "../ui/parts.js";
+import { Badge, Banner, Card, None, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 interface Row {
@@ -44,13 +44,18 @@ const REPLICAS: Column<Row>[] = [
   ["Not in sync", ({ state }) => state.replicas.filter((id) => !state.isr.includes(id)).join(", ") || <None />],
 ];
 
-const known = (value: bigint | undefined, format = count): JSX.Element | string =>
-  value === undefined ? <Unknown /> : format(value);
+const known = (value: bigint | undefined): JSX.Element | string => (value === undefined ? <Unknown /> : count(value));
+
+/** An older broker reports only the size on its disk. */
+function size({ offsets }: Row): JSX.Element {
+  const value = offsets?.totalBytes ?? offsets?.logBytes;
+  return <Sum value={Number(value ?? 0n)} isPartial={offsets?.totalBytes === undefined} format={bytes} />;
+}
 
 const OFFSETS: Column<Row>[] = [
   ["First offset", ({ offsets }) => known(offsets?.logStartOffset), "number"],
   ["Next offset", ({ offsets }) => known(offsets?.offset), "number"],
-  ["Size", ({ offsets }) => known(offsets?.logBytes, bytes), "number"],
+  ["Size", size, "number"],
 ];
 
 /** Partitions of several topics, or of one with their offsets. */

@@ -8,7 +8,7 @@ import { groups, queues } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
 import { useLoad } from "../load.js";
 import { KEPT_SAMPLES, keyOf, topicsOf } from "../progress.js";
-import { explainQueue, PAUSED, type Totals, totalsOf } from "../queue.js";
+import { explainQueue, loadQueue, PAUSED, type QueueState, type Totals, totalsOf } from "../queue.js";
 import { Caller, onGroup } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { Chart } from "../ui/chart.js";
@@ -25,8 +25,7 @@ const INTERVAL_MS = 2000;
 const TABS = { partitions: "Partitions", dead: "Dead records", workers: "Workers", settings: "Settings" };
 
 /** A queue, and its totals since the view was opened. */
-interface Watched {
-  queue: DescribeQueueResponse;
+interface Watched extends QueueState {
   /** Oldest first. */
   samples: (Totals & { at: number })[];
 }
@@ -165,7 +164,7 @@ function Workers({ workers }: { workers: QueueWorker[] }): JSX.Element {
   );
 }
 
-interface TabProps extends Watched {
+interface TabProps extends Pick<Watched, "queue" | "samples"> {
   params: Params;
   isLimited: boolean;
   onChanged: () => void;
@@ -222,9 +221,9 @@ export function Queue({ id, params }: { id: string; params: Params }): JSX.Eleme
   const watched = useLoad<Watched>(
     id,
     async (call, last) => {
-      const queue = await queues.describeQueue({ groupId: id }, call);
-      const sample = { ...totalsOf(queue.partitions), at: Date.now() };
-      return { queue, samples: [...(last?.samples.slice(1 - KEPT_SAMPLES) ?? []), sample] };
+      const state = await loadQueue(id, call);
+      const sample = { ...totalsOf(state.queue.partitions), at: Date.now() };
+      return { ...state, samples: [...(last?.samples.slice(1 - KEPT_SAMPLES) ?? []), sample] };
     },
     INTERVAL_MS,
   );
@@ -264,9 +263,9 @@ export function Queue({ id, params }: { id: string; params: Params }): JSX.Eleme
   return (
     <Page title={id} parent={{ title: "Queues", href: href(["queues"]) }} actions={actions}>
       <Loaded from={watched}>
-        {({ queue, samples }) => (
+        {({ queue, onlyInLetters, samples }) => (
           <>
-            {!watched.failure && <Banner {...explainQueue(queue, isLimited)} />}
+            {!watched.failure && <Banner {...explainQueue({ queue, onlyInLetters }, isLimited)} />}
             <Summary queue={queue} />
             <Tabs label="Parts of the queue" tabs={tabs} />
             <Tab queue={queue} samples={samples} params={params} isLimited={isLimited} onChanged={watched.reload} />

@@ -1,5 +1,5 @@
 /** One record in full. */
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Topic } from "../../gen/admin_pb.js";
 import { RecordOutcome } from "../../gen/consumer_pb.js";
@@ -8,7 +8,7 @@ import { sizeOf } from "../browse.js";
 import { download } from "../export.js";
 import { bytes, exactTime, localTime } from "../format.js";
 import { useLoad } from "../load.js";
-import { type Row, readFirst } from "../reader.js";
+import { type Decodable, type Row, readFirst } from "../reader.js";
 import { hrefWith } from "../route.js";
 import { formatName, schemaHref } from "../schema.js";
 import { hexDump, isBinary, isJson, preview, toAnyText, toBytes, toNumber, toText, visible } from "../text.js";
@@ -168,18 +168,11 @@ function HeaderValue({ data }: { data: Uint8Array }): JSX.Element {
   );
 }
 
-function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
-  const { key, value, headers, timestampMs = -1n, offset } = row.record;
-  const file = `${topic.name}-${row.partition}-${offset}`;
+/** The key, the value and the headers. `file` begins the names of their downloads. */
+export function RecordParts({ row, file }: { row: Decodable; file: string }): JSX.Element {
+  const { key, value, headers } = row.record;
   return (
     <>
-      <OutcomeBanner row={row} />
-      <p class="facts">
-        <span>
-          <time title={exactTime(timestampMs)}>{localTime(timestampMs)}</time> · {bytes(sizeOf(row))}
-        </span>
-        {!topic.internal && <WriteRecord topic={topic} original={row} />}
-      </p>
       {key ? (
         <Bytes title="Key" data={key} decoded={row.decoded?.key} file={`${file}-key`} />
       ) : (
@@ -217,22 +210,25 @@ function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
   );
 }
 
-interface PanelProps {
-  topic: Topic;
-  place: string;
-  listed?: Row;
-  isoTimes?: boolean;
+function StoredRecord({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
+  const { timestampMs = -1n, offset } = row.record;
+  const file = `${topic.name}-${row.partition}-${offset}`;
+  return (
+    <>
+      <OutcomeBanner row={row} />
+      <p class="facts">
+        <span>
+          <time title={exactTime(timestampMs)}>{localTime(timestampMs)}</time> · {bytes(sizeOf(row))}
+        </span>
+        {!topic.internal && <WriteRecord topic={topic} original={row} />}
+      </p>
+      <RecordParts row={row} file={file} />
+    </>
+  );
 }
 
-/** The panel beside the list. `place` is `PARTITION:OFFSET`. It reads the record itself unless the list has it. */
-export function RecordPanel({ topic, place, listed, isoTimes }: PanelProps): JSX.Element {
-  const [, partition = "0", offset = "-1"] = /^(\d{1,9}):(\d{1,18})$/.exec(place) ?? [];
-  const range = { partition: Number(partition), firstOffset: BigInt(offset), endOffset: BigInt(offset) + 1n };
-  const read = useLoad<{ row?: Row; notes: Set<string> }>(place, async ({ signal }, last) => {
-    if (last && last.row?.outcome !== RecordOutcome.PENDING) return last;
-    const [source, notes] = [{ topic: topic.name, committedOnly: false, isoTimes }, new Set<string>()];
-    return { row: (!last && listed) || (await readFirst(source, range, signal, notes)), notes };
-  });
+/** The frame of the panel beside a list. Closing it removes the parameter `record` from the URL. */
+export function Panel({ title, children }: { title: string; children: ComponentChildren }): JSX.Element {
   const panel = useRef<HTMLElement>(null);
   useEffect(() => {
     const opener = document.activeElement;
@@ -248,29 +244,48 @@ export function RecordPanel({ topic, place, listed, isoTimes }: PanelProps): JSX
   return (
     <section class="card record" aria-label="Record" tabIndex={-1} ref={panel} onKeyDown={closeOnEscape}>
       <div class="card-head">
-        <h2>
-          Partition {partition}, offset {offset}
-        </h2>
+        <h2>{title}</h2>
         <a class="button small" href={hrefWith({ record: "" })} aria-label="Close the record">
           <Icon name="close" />
         </a>
       </div>
-      <div class="record-body">
-        {[...(read.value?.notes ?? [])].map((note) => (
-          <Banner key={note} tone="warning" state={note} next="" />
-        ))}
-        <Loaded from={read}>
-          {({ row }) =>
-            row ? (
-              <Parts topic={topic} row={row} />
-            ) : (
-              <Empty title="This offset has no record.">
-                It may be the marker of a transaction, deleted, or not written yet.
-              </Empty>
-            )
-          }
-        </Loaded>
-      </div>
+      <div class="record-body">{children}</div>
     </section>
+  );
+}
+
+interface PanelProps {
+  topic: Topic;
+  place: string;
+  listed?: Row;
+  isoTimes?: boolean;
+}
+
+/** The panel with a topic's record. `place` is `PARTITION:OFFSET`. It reads the record itself unless the list has it. */
+export function RecordPanel({ topic, place, listed, isoTimes }: PanelProps): JSX.Element {
+  const [, partition = "0", offset = "-1"] = /^(\d{1,9}):(\d{1,18})$/.exec(place) ?? [];
+  const range = { partition: Number(partition), firstOffset: BigInt(offset), endOffset: BigInt(offset) + 1n };
+  const read = useLoad<{ row?: Row; notes: Set<string> }>(place, async ({ signal }, last) => {
+    if (last && last.row?.outcome !== RecordOutcome.PENDING) return last;
+    const [source, notes] = [{ topic: topic.name, committedOnly: false, isoTimes }, new Set<string>()];
+    return { row: (!last && listed) || (await readFirst(source, range, signal, notes)), notes };
+  });
+  return (
+    <Panel title={`Partition ${partition}, offset ${offset}`}>
+      {[...(read.value?.notes ?? [])].map((note) => (
+        <Banner key={note} tone="warning" state={note} next="" />
+      ))}
+      <Loaded from={read}>
+        {({ row }) =>
+          row ? (
+            <StoredRecord topic={topic} row={row} />
+          ) : (
+            <Empty title="This offset has no record.">
+              It may be the marker of a transaction, deleted, or not written yet.
+            </Empty>
+          )
+        }
+      </Loaded>
+    </Panel>
   );
 }

@@ -16,8 +16,8 @@ type Entry = Pick<ConfigEntry, "name" | "value" | "isOverridden" | "documentatio
   defaultValue?: string;
 };
 
-/** Sets some settings, and gives others their defaults. */
-type Alter = (change: { set?: Record<string, string>; unset?: string[] }) => Promise<void>;
+/** Sets some settings, and gives others their defaults. Returns the broker's warnings. */
+type Alter = (change: { set?: Record<string, string>; unset?: string[] }) => Promise<string[]>;
 
 /** What people may type for a unit. */
 const EXAMPLES: Record<string, string> = {
@@ -53,8 +53,9 @@ export function settingText(value: string, unit: string): string {
 function EditDialog({ entry, alter, close }: Closable & { entry: Entry; alter: Alter }): JSX.Element {
   const save = async ({ value: typed = "" }: Values): Promise<string> => {
     const value = settingValue(typed);
-    await alter(value ? { set: { [entry.name]: value } } : { unset: [entry.name] });
-    return value ? `Changed ${entry.name}.` : `${entry.name} has its default again.`;
+    const warnings = await alter(value ? { set: { [entry.name]: value } } : { unset: [entry.name] });
+    const done = value ? `Changed ${entry.name}.` : `${entry.name} has its default again.`;
+    return warnings.length > 0 ? `${done} See the warning at the top of the page.` : done;
   };
   const ofDefault = entry.defaultValue === undefined ? "" : `: ${settingText(entry.defaultValue, entry.unit)}`;
   return (
@@ -151,9 +152,22 @@ function SettingList({ entries, right, alter, filter }: ListProps): JSX.Element 
 }
 
 /** The tab with the settings of a topic. */
-export function Settings({ topic, filter }: { topic: string; filter: string }): JSX.Element {
+export function Settings({
+  topic,
+  filter,
+  onChanged,
+}: {
+  topic: string;
+  filter: string;
+  onChanged: () => void;
+}): JSX.Element {
   const entries = useLoad<Entry[]>(topic, async (call) => (await admin.describeConfigs({ topic }, call)).configs);
-  const alter: Alter = (change) => admin.alterConfigs({ topic, ...change }).then(entries.reload);
+  const alter: Alter = async (change) => {
+    const { warnings } = await admin.alterConfigs({ topic, ...change });
+    entries.reload();
+    onChanged();
+    return warnings;
+  };
   const right = onTopic(AccessOperation.ALTER_CONFIGS, topic);
   return <SettingList entries={entries} right={right} alter={alter} filter={filter} />;
 }
@@ -177,7 +191,11 @@ export function QueueSettings({
     unit: name.endsWith(".ms") ? "ms" : "",
     defaultValue: isOverridden || !value ? undefined : value,
   }));
-  const alter: Alter = (change) => queues.configureQueue({ groupId, ...change }).then(onChanged);
+  const alter: Alter = async (change) => {
+    await queues.configureQueue({ groupId, ...change });
+    onChanged();
+    return [];
+  };
   const right = onGroup(AccessOperation.ALTER_CONFIGS, groupId);
   return <SettingList entries={{ value, reload: onChanged }} right={right} alter={alter} filter={filter} />;
 }

@@ -10,7 +10,7 @@ import { onTopic } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { subjectHref, useTypedParts } from "../schema.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
-import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
+import { Loaded, Page, Stats, Tabs, Warnings } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
 import { DelayedList, DelayStats, useDelays } from "./delayed.js";
 import { Rate, Size, StoreStats, UsageGaps } from "./figures.js";
@@ -57,11 +57,13 @@ function Tab({
   topic,
   figures,
   params,
+  onChanged,
 }: {
   tab: string;
   topic: Described;
   figures?: Figures;
   params: Params;
+  onChanged: () => void;
 }): JSX.Element {
   switch (tab) {
     case "partitions":
@@ -73,7 +75,7 @@ function Tab({
     case "rates":
       return <RateCharts rates={figures?.rates ?? []} />;
     case "settings":
-      return <Settings topic={topic.name} filter={params.q ?? ""} />;
+      return <Settings topic={topic.name} filter={params.q ?? ""} onChanged={onChanged} />;
     default:
       return <Messages topic={topic} params={params} />;
   }
@@ -131,6 +133,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
         {(topic) =>
           topic && (
             <>
+              <Warnings of={topic.warnings} />
               <UsageGaps report={usage} />
               <Stats
                 items={[
@@ -138,7 +141,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
                     "Records",
                     <Size key="records" figures={figures} of="offsets" partitions={topic.partitions.length} />,
                   ],
-                  ["Size", <Size key="size" figures={figures} of="logBytes" partitions={topic.partitions.length} />],
+                  ["Size", <Size key="size" figures={figures} of="totalBytes" partitions={topic.partitions.length} />],
                   ["Written", <Rate key="rate" figures={figures} of="recordsIn" />],
                   ["Partitions", count(topic.partitions.length)],
                   ["Replicas", topic.replicationFactor],
@@ -150,7 +153,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
               {tab === "delayed" ? (
                 delayed
               ) : (
-                <Tab key={tab} tab={tab} topic={topic} figures={figures} params={params} />
+                <Tab key={tab} tab={tab} topic={topic} figures={figures} params={params} onChanged={described.reload} />
               )}
             </>
           )

@@ -10,7 +10,7 @@ import { onTopic, useMay } from "../rights.js";
 import { href, type Params, setParams } from "../route.js";
 import { FilteredEmpty } from "../ui/filtered.js";
 import { type Closable, Dialog, Field, Opener, parsePairs, type Values } from "../ui/form.js";
-import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
+import { Badge, Empty, Loaded, Name, Page, Warnings } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 import { useTopicUsage } from "../usage.js";
 import { DelayedTopics } from "./delayed.js";
@@ -99,6 +99,7 @@ function CreateDialog({ close }: Closable): JSX.Element {
         {result &&
           `It will have ${plural(result.partitionCount, "partition")}, each with ${plural(result.replicationFactor, "replica")}.`}
       </p>
+      {settled.name && <Warnings of={result?.warnings} />}
     </Dialog>
   );
 }
@@ -110,7 +111,7 @@ export function CreateTopic(): JSX.Element {
 
 function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
   const usage = useTopicUsage(topics.map((topic) => topic.name)).value;
-  const size = (of: "offsets" | "logBytes") => (topic: TopicListing) => (
+  const size = (of: "offsets" | "totalBytes") => (topic: TopicListing) => (
     <Size figures={usage?.figures.get(topic.name)} of={of} partitions={topic.partitionCount} />
   );
   const rate = (of: "recordsIn" | "recordsOut") => (topic: TopicListing) => (
@@ -129,7 +130,7 @@ function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
     ["Partitions", (topic) => count(topic.partitionCount), "number wide-only"],
     ["Replicas", (topic) => topic.replicationFactor, "number wide-only"],
     ["Records", size("offsets"), "number wide-only"],
-    ["Size", size("logBytes"), "number"],
+    ["Size", size("totalBytes"), "number"],
     ["Written", rate("recordsIn"), "number"],
     ["Read", rate("recordsOut"), "number wide-only"],
   ];
