@@ -66,6 +66,10 @@ check-image:
     cargo build --profile image --locked
     scripts/check-image target/image/thalweg
 
+# Check the dashboards and alerts with a real Prometheus, or only some causes: `just check-monitoring no-worker`
+check-monitoring *ARGS:
+    program="${THALWEG_BINARY:-$(scripts/build-optimised)}" && scripts/check-monitoring "$program" {{ARGS}}
+
 # Run the property tests with other random inputs than CI: `just properties 7`
 properties seed:
     PROPTEST_RNG_SEED={{seed}} cargo test --workspace --exclude thalweg-tests --lib --tests -- --include-ignored --skip openssl_tests

@@ -157,6 +157,8 @@ class Cluster:
     client_flags: list[str] = field(default_factory=list)
     # The temporary folder with the data.
     data: Path = field(default_factory=Path)
+    # The operations ports of all servers, if they have some.
+    metrics_addresses: list[str] = field(default_factory=list)
 
     def run(self, arguments: str, stdin: str = "") -> str:
         """Runs a command of Thalweg, whose arguments are separated by spaces. Returns its standard output.
@@ -207,12 +209,13 @@ def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Clu
 @contextmanager
 def separate(
     binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0, hidden: bool = False,
-    kafka: bool = False, broker_flags: Callable[[int], list[str]] = lambda _node: [],
+    kafka: bool = False, metrics: bool = False, broker_flags: Callable[[int], list[str]] = lambda _node: [],
 ) -> Iterator[Cluster]:
     """Runs each server in its own process, with temporary data. The servers have names such as broker-1.
 
     A broker keeps its address through a restart. With `hidden`, it advertises an address that refuses connections.
     With `kafka`, it has a port for Kafka's protocol, and topics are replicated by default.
+    With `metrics`, every server has an operations port.
     """
     addresses = free_addresses(controllers + 2 * brokers)
     addresses, kafka_addresses = addresses[: controllers + brokers], addresses[controllers + brokers :]
@@ -220,11 +223,15 @@ def separate(
     voters = ",".join(f"{node}@{address}" for node, address in enumerate(addresses, 1))
     client_of_controllers = ["--controllers", ",".join(addresses)]
     servers: dict[str, Process] = {}
+    metrics_addresses: list[str] = []
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
 
         def start(kind: str, node: int, *flags: str) -> Process:
             name = f"{kind}-{node}"
             data = [] if kind == "coordinator" else ["--data-dir", f"{directory}/{name}"]
+            if metrics:
+                metrics_addresses.extend(free_addresses(1))
+                flags += ("--metrics-listen", metrics_addresses[-1])
             servers[name] = stack.enter_context(Process(name, [binary, kind, "--node-id", str(node), *data, *flags]))
             # The data is temporary, and a graceful stop of a whole cluster takes seconds.
             stack.callback(servers[name].stop, signal.SIGKILL)
@@ -246,7 +253,7 @@ def separate(
             start("broker", node, *flags, *broker_flags(node)).wait_ready()
         for node in range(1, coordinators + 1):
             start("coordinator", node, "--listen", "127.0.0.1:0", *client_of_controllers).wait_ready()
-        yield Cluster(binary, ",".join(bootstrap), servers, data=Path(directory))
+        yield Cluster(binary, ",".join(bootstrap), servers, data=Path(directory), metrics_addresses=metrics_addresses)
 
 
 def create_certificates(binary: Path, directory: Path) -> tuple[Path, list[str]]:

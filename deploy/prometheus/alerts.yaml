@@ -259,19 +259,38 @@ groups:
           description: No worker is connected, no record is locked, and the oldest record is older than 5 minutes.
           runbook: docs/runbooks/queues.md
       # The count is stored, so it goes on at another coordinator. increase() would miss the deaths during that move.
+      # The first part is for a new queue, whose first sample can be above 0. It does not apply while Prometheus itself is new.
       - alert: ThalwegQueueRecordsDie
-        expr: max by (group, topic) (thalweg_queue_dead_records_total) - min by (group, topic) (min_over_time(thalweg_queue_dead_records_total[15m])) > 0
+        expr: >-
+          (max by (group, topic) (thalweg_queue_dead_records_total) > 0
+          unless on (group, topic) last_over_time(thalweg_queue_dead_records_total[1d] offset 15m)
+          and on () thalweg_coordinator_shards offset 20m)
+          or max by (group, topic) (thalweg_queue_dead_records_total) - min by (group, topic) (min_over_time(thalweg_queue_dead_records_total[15m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} have died in queue {{ $labels.group }} within 15 minutes"
           description: A worker has rejected them, or their last delivery has failed. They are not delivered again until someone sends them back.
           runbook: docs/runbooks/queues.md
       - alert: ThalwegQueueRecordsExpire
-        expr: max by (group, topic) (thalweg_queue_expired_records_total) - min by (group, topic) (min_over_time(thalweg_queue_expired_records_total[15m])) > 0
+        expr: >-
+          (max by (group, topic) (thalweg_queue_expired_records_total) > 0
+          unless on (group, topic) last_over_time(thalweg_queue_expired_records_total[1d] offset 15m)
+          and on () thalweg_coordinator_shards offset 20m)
+          or max by (group, topic) (thalweg_queue_expired_records_total) - min by (group, topic) (min_over_time(thalweg_queue_expired_records_total[15m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanize }} records of {{ $labels.topic }} have expired in queue {{ $labels.group }} within 15 minutes"
           description: Retention, a trim or compaction has deleted them before a worker finished them. They are lost for this queue.
+          runbook: docs/runbooks/queues.md
+      - alert: ThalwegQueueDeliveriesFail
+        expr: >-
+          max by (group, topic) (rate(thalweg_queue_retried_records_total[10m]))
+          > max by (group, topic) (rate(thalweg_queue_accepted_records_total[10m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most deliveries of {{ $labels.topic }} fail in queue {{ $labels.group }}"
+          description: Workers release the records, or their locks expire. A record dies after its last delivery.
           runbook: docs/runbooks/queues.md
       - alert: ThalwegRetentionHeld
         expr: thalweg_broker_problems{kind="held_retention"} > 0
@@ -280,6 +299,15 @@ groups:
         annotations:
           summary: "Broker {{ $labels.node }} keeps expired records for a queue that does not finish them"
           description: A queue is so far behind that retention will delete its jobs, or it does not read the topic. thalweg cluster health names it.
+          runbook: docs/runbooks/queues.md
+      # One partition can use only half of the limit.
+      - alert: ThalwegMessageIdsNearLimit
+        expr: thalweg_broker_message_ids / thalweg_broker_message_ids_limit > 0.4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} uses {{ $value | humanizePercentage }} of its memory for message ids"
+          description: From 50% on, it can refuse new ids for its busiest partition.
           runbook: docs/runbooks/queues.md
       - alert: ThalwegMessageIdsRefused
         expr: increase(thalweg_broker_message_id_refusals_total[10m]) > 0
@@ -312,6 +340,29 @@ groups:
           summary: "{{ $value | humanize }} delayed records of {{ $labels.topic }} cannot be delivered"
           description: Their topic is deleted or set aside. They stay until they are cancelled, or the topic is restored.
           runbook: docs/runbooks/delayed-records.md
+      - alert: ThalwegDelayedRecordsNearLimit
+        expr: max by (topic) (thalweg_delayed_limit_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Delayed records of {{ $labels.topic }} use {{ $value | humanizePercentage }} of a limit"
+          description: At the limit, delayed writes are refused with DELAY_LIMIT_REACHED.
+          runbook: docs/runbooks/delayed-records.md
+      - alert: ThalwegSchemaValidationRefuses
+        expr: sum by (topic, reason) (increase(thalweg_schema_validation_refusals_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Schema validation has refused writes to {{ $labels.topic }} within 15 minutes ({{ $labels.reason }})"
+          description: The records do not fit the topic's schema (invalid), or the broker could not check them (undecided).
+          runbook: docs/runbooks/schemas.md
+      - alert: ThalwegSchemaRegistryNearlyFull
+        expr: max(thalweg_schema_registry_bytes / thalweg_schema_registry_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The schema registry is {{ $value | humanizePercentage }} full"
+          description: A full registry refuses new versions. thalweg schema usage shows the largest subjects.
+          runbook: docs/runbooks/schemas.md
       - alert: ThalwegUnservedShards
         expr: max(thalweg_unserved_shards) > 0
         for: 1m
@@ -328,12 +379,61 @@ groups:
           summary: "{{ $labels.service }} {{ $labels.node }} fails calls of {{ $labels.method }}"
           description: The fault is in the service, not in its callers.
           runbook: docs/runbooks/internal-errors.md
-      - alert: ThalwegSlowProduce
-        expr: histogram_quantile(0.99, sum by (node, le) (rate(thalweg_rpc_server_call_duration_seconds_bucket{port="public",method="/thalweg.v1.ProducerService/Produce"}[5m]))) > 1
+      # `for` is longer than the range, so that one failover raises no alert.
+      - alert: ThalwegRequestsFail
+        expr: sum by (protocol, kind) (rate(thalweg_request_outcomes_total{outcome="failed"}[5m])) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Requests over {{ $labels.protocol }} keep failing ({{ $labels.kind }})"
+          description: The cause is in the cluster, such as a missing leader, too few in-sync replicas or a timeout.
+          runbook: docs/runbooks/failed-requests.md
+      # One refused write is enough, because its producer may drop the records.
+      - alert: ThalwegWritesRefused
+        expr: sum by (protocol) (increase(thalweg_request_outcomes_total{kind="write",outcome="refused"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes over {{ $labels.protocol }} were refused within 15 minutes"
+          description: Their records are not stored, and a retry does not help. The broker's log names the client and the error.
+          runbook: docs/runbooks/failed-requests.md
+      - alert: ThalwegReadsRefused
+        expr: sum by (protocol) (rate(thalweg_request_outcomes_total{kind="read",outcome="refused"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One Produce call in a hundred takes {{ $value | humanizeDuration }} or longer on broker {{ $labels.node }}"
+          summary: "Reads over {{ $labels.protocol }} keep being refused"
+          description: A consumer repeats an invalid request, for example for a topic that does not exist.
+          runbook: docs/runbooks/failed-requests.md
+      - alert: ThalwegRequestsDenied
+        expr: sum by (protocol) (rate(thalweg_request_outcomes_total{outcome="denied"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests over {{ $labels.protocol }} keep being denied"
+          description: A client lacks a valid credential or a permission. The audit log names it.
+          runbook: docs/runbooks/failed-requests.md
+      - alert: ThalwegRequestsThrottled
+        expr: sum by (protocol, kind) (rate(thalweg_request_outcomes_total{outcome="throttled"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests over {{ $labels.protocol }} keep being throttled ({{ $labels.kind }})"
+          description: A quota or a limit is reached. Clients retry until their timeout.
+          runbook: docs/runbooks/failed-requests.md
+      - alert: ThalwegConnectionsRefused
+        expr: sum by (service, node, port, limit) (rate(thalweg_rpc_server_limit_refusals_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} {{ $labels.node }} keeps refusing clients on its {{ $labels.port }} port ({{ $labels.limit }})"
+          description: A client has reached a limit of the port, such as the number of connections for one address.
+          runbook: docs/runbooks/failed-requests.md
+      - alert: ThalwegSlowProduce
+        expr: histogram_quantile(0.99, sum by (node, protocol, le) (rate(thalweg_request_duration_seconds_bucket{operation=~"Produce|ProduceStream"}[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One write in a hundred over {{ $labels.protocol }} takes {{ $value | humanizeDuration }} or longer on broker {{ $labels.node }}"
           description: Usually a disk is slow, or a follower delays the high watermark.
           runbook: docs/runbooks/slow-produce.md
       - alert: ThalwegCertificateExpires

@@ -20,6 +20,8 @@ import yaml  # type: ignore[import-untyped]
 SERVERS = {"thalweg-broker", "thalweg-controller", "thalweg-coordinator", "thalweg-operator"}
 COMPONENT = "__meta_kubernetes_pod_label_app_kubernetes_io_component"
 PORT = "__meta_kubernetes_pod_container_port_name"
+# The metrics of features that this cluster does not use. scripts/check-monitoring checks them.
+UNUSED = ("thalweg_queue_", "thalweg_delayed_", "thalweg_store_", "thalweg_schema_validation_", "thalweg_kafka_")
 
 
 def require(holds: object, problem: str) -> None:
@@ -119,6 +121,7 @@ def scraped(url: str) -> None:
         queries.append(re.sub(r"\$\{?\w+\}?", ".*", re.sub(r"\$__\w+", "1m", query)))
     with_series = sum(bool(get("query", query=query)["result"]) for query in queries)
     used = set(re.findall(r"thalweg_\w+", " ".join(queries) + json.dumps(dashboards)))
+    used = {name for name in used if not name.startswith(UNUSED)}
     missing = used - set(get("label/__name__/values"))
     require(not missing, f"these metrics have no series: {sorted(missing)}")
     print(f"Prometheus scrapes {len(targets)} pods, and has all {len(used)} metrics of {len(queries)} valid queries;")

@@ -453,3 +453,236 @@ tests:
               description: Their topic is deleted or set aside. They stay until they are cancelled, or the topic is restored.
               runbook: docs/runbooks/delayed-records.md
       - {eval_time: 22m, alertname: ThalwegDelayedRecordsUndeliverable}
+  - name: requests keep failing on one port, and fail once on another
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_outcomes_total{protocol="kafka",kind="write",outcome="failed"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_request_outcomes_total{protocol="grpc",kind="write",outcome="failed"}', values: '0x5 500x35'}
+      - {series: 'thalweg_request_outcomes_total{protocol="http",kind="write",outcome="retry"}', values: '0+1x20 20x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegRequestsFail}
+      - eval_time: 17m
+        alertname: ThalwegRequestsFail
+        exp_alerts:
+          - exp_labels: {severity: critical, protocol: kafka, kind: write}
+            exp_annotations:
+              summary: "Requests over kafka keep failing (write)"
+              description: The cause is in the cluster, such as a missing leader, too few in-sync replicas or a timeout.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 30m, alertname: ThalwegRequestsFail}
+  - name: one write is refused
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_outcomes_total{protocol="http",kind="write",outcome="refused"}', values: '0x5 1x30'}
+      - {series: 'thalweg_request_outcomes_total{protocol="grpc",kind="other",outcome="refused"}', values: '0+1x20 20x20'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ThalwegWritesRefused}
+      - eval_time: 6m
+        alertname: ThalwegWritesRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, protocol: http}
+            exp_annotations:
+              summary: "Writes over http were refused within 15 minutes"
+              description: Their records are not stored, and a retry does not help. The broker's log names the client and the error.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 25m, alertname: ThalwegWritesRefused}
+  - name: reads keep being refused
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_outcomes_total{protocol="http",kind="read",outcome="refused"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_request_outcomes_total{protocol="grpc",kind="read",outcome="refused"}', values: '0x5 500x35'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegReadsRefused}
+      - eval_time: 17m
+        alertname: ThalwegReadsRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, protocol: http}
+            exp_annotations:
+              summary: "Reads over http keep being refused"
+              description: A consumer repeats an invalid request, for example for a topic that does not exist.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 30m, alertname: ThalwegReadsRefused}
+  - name: requests keep being denied
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_outcomes_total{protocol="kafka",kind="other",outcome="denied"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_request_outcomes_total{protocol="grpc",kind="read",outcome="denied"}', values: '0x5 500x35'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegRequestsDenied}
+      - eval_time: 17m
+        alertname: ThalwegRequestsDenied
+        exp_alerts:
+          - exp_labels: {severity: warning, protocol: kafka}
+            exp_annotations:
+              summary: "Requests over kafka keep being denied"
+              description: A client lacks a valid credential or a permission. The audit log names it.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 30m, alertname: ThalwegRequestsDenied}
+  - name: requests keep being throttled
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_outcomes_total{protocol="grpc",kind="write",outcome="throttled"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_request_outcomes_total{protocol="http",kind="write",outcome="throttled"}', values: '0x5 500x35'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegRequestsThrottled}
+      - eval_time: 17m
+        alertname: ThalwegRequestsThrottled
+        exp_alerts:
+          - exp_labels: {severity: warning, protocol: grpc, kind: write}
+            exp_annotations:
+              summary: "Requests over grpc keep being throttled (write)"
+              description: A quota or a limit is reached. Clients retry until their timeout.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 30m, alertname: ThalwegRequestsThrottled}
+  - name: an address has too many connections
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_rpc_server_limit_refusals_total{service="broker",node="1",port="public",limit="connections"}', values: '0+1x20 20x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegConnectionsRefused}
+      - eval_time: 17m
+        alertname: ThalwegConnectionsRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, service: broker, node: "1", port: public, limit: connections}
+            exp_annotations:
+              summary: "broker 1 keeps refusing clients on its public port (connections)"
+              description: A client has reached a limit of the port, such as the number of connections for one address.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 30m, alertname: ThalwegConnectionsRefused}
+  - name: writes are slow, and long polls do not count
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_duration_seconds_bucket{node="1",protocol="kafka",operation="Produce",le="10"}', values: '0x40'}
+      - {series: 'thalweg_request_duration_seconds_bucket{node="1",protocol="kafka",operation="Produce",le="+Inf"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_request_duration_seconds_bucket{node="1",protocol="grpc",operation="Fetch",le="10"}', values: '0x40'}
+      - {series: 'thalweg_request_duration_seconds_bucket{node="1",protocol="grpc",operation="Fetch",le="+Inf"}', values: '0+1x20 20x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegSlowProduce}
+      - eval_time: 17m
+        alertname: ThalwegSlowProduce
+        exp_alerts:
+          - exp_labels: {severity: warning, node: "1", protocol: kafka}
+            exp_annotations:
+              summary: "One write in a hundred over kafka takes 10s or longer on broker 1"
+              description: Usually a disk is slow, or a follower delays the high watermark.
+              runbook: docs/runbooks/slow-produce.md
+      - {eval_time: 30m, alertname: ThalwegSlowProduce}
+  - name: delayed records approach a limit
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_delayed_limit_ratio{topic="mails",node="1"}', values: '0.5x9 0.9x10 0.1x10'}
+      - {series: 'thalweg_delayed_limit_ratio{topic="mails",node="2"}', values: '0.5x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegDelayedRecordsNearLimit}
+      - eval_time: 17m
+        alertname: ThalwegDelayedRecordsNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: mails}
+            exp_annotations:
+              summary: "Delayed records of mails use 90% of a limit"
+              description: At the limit, delayed writes are refused with DELAY_LIMIT_REACHED.
+              runbook: docs/runbooks/delayed-records.md
+      - {eval_time: 25m, alertname: ThalwegDelayedRecordsNearLimit}
+  - name: validation refuses one write
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_schema_validation_refusals_total{topic="orders",reason="invalid"}', values: '0x5 1x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ThalwegSchemaValidationRefuses}
+      - eval_time: 6m
+        alertname: ThalwegSchemaValidationRefuses
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: orders, reason: invalid}
+            exp_annotations:
+              summary: "Schema validation has refused writes to orders within 15 minutes (invalid)"
+              description: The records do not fit the topic's schema (invalid), or the broker could not check them (undecided).
+              runbook: docs/runbooks/schemas.md
+      - {eval_time: 25m, alertname: ThalwegSchemaValidationRefuses}
+  - name: the registry fills
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_schema_registry_bytes{node="1"}', values: '50x9 90x10 10x10'}
+      - {series: 'thalweg_schema_registry_limit_bytes{node="1"}', values: '100x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegSchemaRegistryNearlyFull}
+      - eval_time: 17m
+        alertname: ThalwegSchemaRegistryNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "The schema registry is 90% full"
+              description: A full registry refuses new versions. thalweg schema usage shows the largest subjects.
+              runbook: docs/runbooks/schemas.md
+      - {eval_time: 25m, alertname: ThalwegSchemaRegistryNearlyFull}
+  - name: message ids approach the limit of one partition
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_broker_message_ids{node="1"}', values: '30x9 45x10 10x10'}
+      - {series: 'thalweg_broker_message_ids_limit{node="1"}', values: '100x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegMessageIdsNearLimit}
+      - eval_time: 17m
+        alertname: ThalwegMessageIdsNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, node: "1"}
+            exp_annotations:
+              summary: "Broker 1 uses 45% of its memory for message ids"
+              description: From 50% on, it can refuse new ids for its busiest partition.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 25m, alertname: ThalwegMessageIdsNearLimit}
+  - name: most deliveries fail in one queue, and few in another
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_queue_retried_records_total{group="mail",topic="jobs"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_queue_accepted_records_total{group="mail",topic="jobs"}', values: '0x40'}
+      - {series: 'thalweg_queue_retried_records_total{group="busy",topic="jobs"}', values: '0+1x20 20x20'}
+      - {series: 'thalweg_queue_accepted_records_total{group="busy",topic="jobs"}', values: '0+9x40'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: ThalwegQueueDeliveriesFail}
+      - eval_time: 17m
+        alertname: ThalwegQueueDeliveriesFail
+        exp_alerts:
+          - exp_labels: {severity: warning, group: mail, topic: jobs}
+            exp_annotations:
+              summary: "Most deliveries of jobs fail in queue mail"
+              description: Workers release the records, or their locks expire. A record dies after its last delivery.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 35m, alertname: ThalwegQueueDeliveriesFail}
+  - name: records die before the first sample of a new queue
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_coordinator_shards', values: '1x60'}
+      - {series: 'thalweg_queue_dead_records_total{group="new",topic="jobs"}', values: '_x30 2x30'}
+      - {series: 'thalweg_queue_dead_records_total{group="old",topic="jobs"}', values: '7x60'}
+      - {series: 'thalweg_queue_dead_records_total{group="unserved",topic="jobs"}', values: '7x5 stale _x23 7x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ThalwegQueueRecordsDie}
+      - {eval_time: 29m, alertname: ThalwegQueueRecordsDie}
+      - eval_time: 31m
+        alertname: ThalwegQueueRecordsDie
+        exp_alerts:
+          - exp_labels: {severity: warning, group: new, topic: jobs}
+            exp_annotations:
+              summary: "2 records of jobs have died in queue new within 15 minutes"
+              description: A worker has rejected them, or their last delivery has failed. They are not delivered again until someone sends them back.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 46m, alertname: ThalwegQueueRecordsDie}
+  - name: records expire before the first sample of a new queue
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_coordinator_shards', values: '1x60'}
+      - {series: 'thalweg_queue_expired_records_total{group="new",topic="jobs"}', values: '_x30 2x30'}
+      - {series: 'thalweg_queue_expired_records_total{group="old",topic="jobs"}', values: '7x60'}
+      - {series: 'thalweg_queue_expired_records_total{group="unserved",topic="jobs"}', values: '7x5 stale _x23 7x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ThalwegQueueRecordsExpire}
+      - {eval_time: 29m, alertname: ThalwegQueueRecordsExpire}
+      - eval_time: 31m
+        alertname: ThalwegQueueRecordsExpire
+        exp_alerts:
+          - exp_labels: {severity: critical, group: new, topic: jobs}
+            exp_annotations:
+              summary: "2 records of jobs have expired in queue new within 15 minutes"
+              description: Retention, a trim or compaction has deleted them before a worker finished them. They are lost for this queue.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 46m, alertname: ThalwegQueueRecordsExpire}

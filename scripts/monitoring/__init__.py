@@ -1,0 +1,13 @@
+"""The parts of scripts/check-monitoring."""
+
+import subprocess
+from functools import cache
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+@cache
+def tool(name: str) -> str:
+    """Returns the path of a program, and installs it if necessary."""
+    return subprocess.check_output([ROOT / "scripts/tool", name], text=True).strip()
