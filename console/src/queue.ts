@@ -80,7 +80,7 @@ const noLeader: Check = ({ queue }) => {
   return { tone: "bad", state, next: "The overview shows which brokers are down." };
 };
 
-const backlog: Check = ({ queue }, { waiting, locked, oldestAgeMs = 0 }) => {
+const backlog: Check = ({ queue }, { waiting, locked, retrying, oldestAgeMs = 0 }) => {
   if (queue.isPaused) {
     return { tone: "warning", state: "The queue is paused.", next: "“Resume” continues its deliveries." };
   }
@@ -89,9 +89,10 @@ const backlog: Check = ({ queue }, { waiting, locked, oldestAgeMs = 0 }) => {
     const next = "Start its workers. Workers that poll with Receive or over HTTP are not listed.";
     return { tone: "warning", state, next };
   }
-  if (waiting + locked === 0 || oldestAgeMs <= TOO_OLD_MS) return undefined;
+  if (waiting + locked + retrying === 0 || oldestAgeMs <= TOO_OLD_MS) return undefined;
   const state = `The oldest unfinished record is ${duration(oldestAgeMs)} old.`;
-  return { tone: "warning", state, next: "Add workers, or look for one that hangs." };
+  const next = waiting + locked === 0 ? "Find out why its deliveries fail." : "Add workers, or look for one that hangs.";
+  return { tone: "warning", state, next };
 };
 
 const deadRecords: Check = ({ onlyInLetters }, { dead }) => {
@@ -114,20 +115,26 @@ const unfinished: Check = (_, { waiting, locked, retrying, oldestAgeMs }) => {
 const starting: Check = (_, { isPartial }) =>
   isPartial ? { tone: "neutral", state: "The queue looks for its start in a partition.", next: "" } : undefined;
 
-const expired: Check = ({ queue }) => {
-  const records = sum(queue.partitions, (one) => one.expiredTotal);
+/** The number of records that retention has deleted before they were finished. It never falls. */
+export function expiredCount({ queue }: QueueState): number {
+  return sum(queue.partitions, (one) => one.expiredTotal);
+}
+
+const expired: Check = (queueState) => {
+  const records = expiredCount(queueState);
   if (records === 0) return undefined;
   const state = `${plural(records, "record has", "records have")} expired unfinished since the queue was created.`;
   return { tone: "warning", state, next: "The topic's setting retention.queues makes retention wait for the queue." };
 };
 
-/** All findings about a queue for the overview. */
-export function queueFindings(state: QueueState): QueueFinding[] {
+/** All findings about a queue for the overview. `expiredBefore` is the count when the overview first saw the queue. */
+export function queueFindings(state: QueueState, expiredBefore: number): QueueFinding[] {
   const totals = totalsOf(state.queue.partitions);
   const current = [problem, backlog, deadRecords].flatMap((check) => check(state, totals) ?? []);
   const lost = expired(state, totals);
-  // That count never falls, so a warning would stay for ever.
-  return lost ? [...current, { ...lost, tone: "neutral" }] : current;
+  if (!lost) return current;
+  // A warning about earlier losses would stay for ever.
+  return [...current, expiredCount(state) > expiredBefore ? lost : { ...lost, tone: "neutral" }];
 }
 
 /** The most urgent finding about a queue. With `mayMissTopics`, the user may lack the right to see some of its topics. */

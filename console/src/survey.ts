@@ -13,7 +13,7 @@ import { plural } from "./format.js";
 import { explainLag, lacksLeader, mayHang } from "./lag.js";
 import { pause } from "./load.js";
 import { observe, type Progress } from "./progress.js";
-import { loadQueue, queueFindings } from "./queue.js";
+import { expiredCount, loadQueue, queueFindings } from "./queue.js";
 
 const QUEUES_PER_STEP = 10;
 const GROUPS_PER_STEP = 100;
@@ -63,12 +63,16 @@ async function* listIds(kind: GroupKind, perStep: number, call: Call): AsyncGene
   if (missing.size > 0) throw new Error(`No coordinator answers for ${plural(missing.size, "shard")}.`);
 }
 
-async function checkQueue(id: string, call: Call): Promise<Checked> {
+/** Checks a queue. `firstExpired` has the number of expired records that each queue had when it was first checked. */
+async function checkQueue(id: string, firstExpired: Map<string, number>, call: Call): Promise<Checked> {
   try {
     const state = await loadQueue(id, call);
+    // The count is lower if the queue was created again.
+    const expiredBefore = Math.min(firstExpired.get(id) ?? Number.POSITIVE_INFINITY, expiredCount(state));
+    firstExpired.set(id, expiredBefore);
     const isBlind = state.queue.partitions.some((one) => one.logEndOffset === undefined);
     return {
-      concerns: queueFindings(state).map((finding) => concern("Queue", id, finding, finding.tab)),
+      concerns: queueFindings(state, expiredBefore).map((finding) => concern("Queue", id, finding, finding.tab)),
       gaps: isBlind ? [gap("Some queues", NO_LEADER)] : [],
     };
   } catch (error) {
@@ -78,13 +82,17 @@ async function checkQueue(id: string, call: Call): Promise<Checked> {
   }
 }
 
-async function* checkQueues(call: Call): AsyncGenerator<Checked> {
-  for await (const ids of listIds(GroupKind.QUEUE, QUEUES_PER_STEP, call)) {
-    const results: Checked[] = [];
-    // One at a time, because a browser has only six connections for the whole page.
-    for (const id of ids) results.push(await checkQueue(id, call));
-    yield joinChecked(results);
-  }
+/** Makes the check of queues. It notices records that expire while the overview is open. */
+function queueCheck(): Check {
+  const firstExpired = new Map<string, number>();
+  return async function* (call) {
+    for await (const ids of listIds(GroupKind.QUEUE, QUEUES_PER_STEP, call)) {
+      const results: Checked[] = [];
+      // One at a time, because a browser has only six connections for the whole page.
+      for (const id of ids) results.push(await checkQueue(id, firstExpired, call));
+      yield joinChecked(results);
+    }
+  };
 }
 
 function checkGroup(progress: Progress): Checked {
@@ -178,7 +186,7 @@ function useCheck(subject: string, check: Check): Survey {
 /** The results of all checks, after those that the caller already has. */
 export function useSurvey(known: Checked): Survey {
   const surveys = [
-    useCheck("Queues", checkQueues),
+    useCheck("Queues", queueCheck()),
     useCheck("Delayed records", checkDelays),
     useCheck("Uploads", checkUploads),
     // Last, because a cluster can have many abandoned groups.

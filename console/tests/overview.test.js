@@ -6,8 +6,15 @@ import { audit, browser, button, link, secured, sees, trio, until, visit } from 
 
 after(() => browser.close());
 
-const { outputFiles } = buildSync({ entryPoints: ["src/attention.ts"], bundle: true, format: "esm", write: false });
-const rules = await import(`data:text/javascript,${encodeURIComponent(outputFiles[0].text)}`);
+function load(file) {
+  const { outputFiles } = buildSync({ entryPoints: [file], bundle: true, format: "esm", write: false });
+  return import(`data:text/javascript,${encodeURIComponent(outputFiles[0].text)}`);
+}
+
+const rules = await load("src/attention.ts");
+// The module of the API reads the page's address when it is loaded.
+globalThis.location = new URL(trio.url);
+const { queueFindings } = await load("src/queue.ts");
 
 const ALL_WELL = "There is nothing to do.";
 const JOB = JSON.stringify({ type: "record", name: "Job", fields: [{ name: "size", type: "long" }] });
@@ -36,6 +43,18 @@ test("deliveries and uploads are late beyond the limits of their alerts", () => 
   assert.deepEqual(brief(rules.uploadConcerns(brokers)), [
     "#/topics/b Uploads are 16 min behind, with 2 KiB only on the disks.",
   ]);
+});
+
+test("a queue needs attention while a job keeps failing or records expire", () => {
+  const idle = { waiting: 0n, locked: 0n, retrying: 0n, dead: 0n, expiredTotal: 0n };
+  const tones = (partition, expiredBefore) => {
+    const queue = { workers: [], partitions: [{ ...idle, ...partition }] };
+    return queueFindings({ queue, onlyInLetters: 0n }, expiredBefore).map(({ tone }) => tone);
+  };
+  assert.deepEqual(tones({ retrying: 1n, oldestAgeMs: 3_600_000n }, 0), []);
+  assert.deepEqual(tones({ retrying: 1n, oldestAgeMs: 3_600_001n }, 0), ["warning"]);
+  assert.deepEqual(tones({ expiredTotal: 5n }, 5), ["neutral"]);
+  assert.deepEqual(tones({ expiredTotal: 6n }, 5), ["warning"]);
 });
 
 test("there is nothing to do only after a complete check of everything", () => {

@@ -113,6 +113,22 @@ responses! {
     RestoreStoredTopicsResponse => of_restore(response),
 }
 
+/// Whether the response ends as an error status if its caller has asked for that.
+///
+/// A poll fails only if it has nothing else for the member, as in Kafka's consumer. Otherwise one partition without
+/// a leader would stop all others, and the member would not learn of a new assignment.
+pub fn fails_on_request(response: &dyn Any) -> bool {
+    !of(response).is_empty() && !response.downcast_ref().is_some_and(has_progress)
+}
+
+fn has_progress(poll: &v1::PollResponse) -> bool {
+    poll.partitions.iter().any(|partition| partition.error.is_none())
+        || !poll.assigned.is_empty()
+        || !poll.revoking.is_empty()
+        || !poll.lost.is_empty()
+        || !poll.skipped.is_empty()
+}
+
 fn of_search(response: &v1::SearchResponse) -> Vec<ItemError<'_>> {
     let numbered = response.results.iter().zip(0..);
     numbered

@@ -483,7 +483,7 @@ tests:
           - exp_labels: {severity: warning, protocol: http}
             exp_annotations:
               summary: "Writes over http were refused within 15 minutes"
-              description: Their records are not stored, and a retry does not help. The broker's log names the client and the error.
+              description: Their records were not stored, and the producer may have dropped them. The broker's log names the client and the error.
               runbook: docs/runbooks/failed-requests.md
       - {eval_time: 25m, alertname: ThalwegWritesRefused}
   - name: reads keep being refused
@@ -564,7 +564,7 @@ tests:
           - exp_labels: {severity: warning, node: "1", protocol: kafka}
             exp_annotations:
               summary: "One write in a hundred over kafka takes 10s or longer on broker 1"
-              description: Usually a disk is slow, or a follower delays the high watermark.
+              description: Usually a disk is slow, or a follower delays the high watermark. Quotas and slow uploads count too.
               runbook: docs/runbooks/slow-produce.md
       - {eval_time: 30m, alertname: ThalwegSlowProduce}
   - name: delayed records approach a limit
@@ -587,15 +587,17 @@ tests:
     interval: 1m
     input_series:
       - {series: 'thalweg_schema_validation_refusals_total{topic="orders",reason="invalid"}', values: '0x5 1x30'}
+      # Producers retry these.
+      - {series: 'thalweg_schema_validation_refusals_total{topic="retried",reason="undecided"}', values: '0x5 1x30'}
     alert_rule_test:
       - {eval_time: 5m, alertname: ThalwegSchemaValidationRefuses}
       - eval_time: 6m
         alertname: ThalwegSchemaValidationRefuses
         exp_alerts:
-          - exp_labels: {severity: warning, topic: orders, reason: invalid}
+          - exp_labels: {severity: warning, topic: orders}
             exp_annotations:
-              summary: "Schema validation has refused writes to orders within 15 minutes (invalid)"
-              description: The records do not fit the topic's schema (invalid), or the broker could not check them (undecided).
+              summary: "Schema validation has refused writes to orders within 15 minutes"
+              description: The records name no schema of the topic, or do not fit it.
               runbook: docs/runbooks/schemas.md
       - {eval_time: 25m, alertname: ThalwegSchemaValidationRefuses}
   - name: the registry fills

@@ -349,11 +349,11 @@ groups:
           description: At the limit, delayed writes are refused with DELAY_LIMIT_REACHED.
           runbook: docs/runbooks/delayed-records.md
       - alert: ThalwegSchemaValidationRefuses
-        expr: sum by (topic, reason) (increase(thalweg_schema_validation_refusals_total[15m])) > 0
+        expr: sum by (topic) (increase(thalweg_schema_validation_refusals_total{reason="invalid"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Schema validation has refused writes to {{ $labels.topic }} within 15 minutes ({{ $labels.reason }})"
-          description: The records do not fit the topic's schema (invalid), or the broker could not check them (undecided).
+          summary: "Schema validation has refused writes to {{ $labels.topic }} within 15 minutes"
+          description: The records name no schema of the topic, or do not fit it.
           runbook: docs/runbooks/schemas.md
       - alert: ThalwegSchemaRegistryNearlyFull
         expr: max(thalweg_schema_registry_bytes / thalweg_schema_registry_limit_bytes) > 0.8
@@ -394,7 +394,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes over {{ $labels.protocol }} were refused within 15 minutes"
-          description: Their records are not stored, and a retry does not help. The broker's log names the client and the error.
+          description: Their records were not stored, and the producer may have dropped them. The broker's log names the client and the error.
           runbook: docs/runbooks/failed-requests.md
       - alert: ThalwegReadsRefused
         expr: sum by (protocol) (rate(thalweg_request_outcomes_total{kind="read",outcome="refused"}[5m])) > 0
@@ -434,7 +434,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One write in a hundred over {{ $labels.protocol }} takes {{ $value | humanizeDuration }} or longer on broker {{ $labels.node }}"
-          description: Usually a disk is slow, or a follower delays the high watermark.
+          description: Usually a disk is slow, or a follower delays the high watermark. Quotas and slow uploads count too.
           runbook: docs/runbooks/slow-produce.md
       - alert: ThalwegCertificateExpires
         expr: thalweg_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400

@@ -54,6 +54,8 @@ pub struct Caller {
     /// How long a call may take if its deadline is not earlier. Does not include the time for which a
     /// heartbeat is held.
     pub timeout: Duration,
+    /// Whether the client gets an error instead of a response with failed items (ADR 60).
+    pub fails_on_any_error: bool,
 }
 
 impl Caller {
@@ -66,6 +68,7 @@ impl Caller {
             access,
             deadline,
             timeout: COORDINATOR_WAIT,
+            fails_on_any_error: false,
         }
     }
 

@@ -91,14 +91,20 @@ impl Input {
         mut visit: impl FnMut(&'a [u8]) -> Result<(), HttpError>,
     ) -> Result<(), HttpError> {
         let mut visited = Ok(());
+        let mut rest = text.trim_ascii_start();
         let walked = walk::elements(text, |json| {
             if visited.is_ok() {
                 visited = visit(json.as_bytes());
             }
+            let element = after_separator(rest);
+            rest = element.strip_prefix(json).unwrap_or(element).trim_ascii_start();
             Ok(())
         });
-        // The parser's message has the line and the column.
-        visited.and(walked.map_err(|why| self.error(why)))
+        visited?;
+        walked.map_err(|why| {
+            let line = LineNumbers::new(text.as_bytes()).of(after_separator(rest).as_bytes());
+            self.error(why).in_line(line)
+        })
     }
 
     fn split_values<'a>(
@@ -135,6 +141,11 @@ impl Input {
         };
         HttpError::invalid(message, remedy)
     }
+}
+
+/// The text after the bracket or the comma that comes before an element of an array.
+fn after_separator(text: &str) -> &str {
+    text.strip_prefix(['[', ',']).unwrap_or(text).trim_ascii_start()
 }
 
 /// The content type of a request, in lowercase and without parameters.

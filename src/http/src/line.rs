@@ -23,6 +23,8 @@ pub(crate) struct Line {
     pub(crate) partition: Option<i32>,
     /// Whether `partition` must not be ignored, because it may be the sender's own data.
     pub(crate) needs_partition: bool,
+    /// Whether the timestamp may be the sender's own data.
+    pub(crate) has_guessed_time: bool,
     /// What the key and the value were decoded from. Few lines have that.
     pub(crate) origins: [Option<Box<v1::DataOrigin>>; 2],
     /// Whether the line has the fields of a record. Otherwise the whole line is the value.
@@ -78,7 +80,8 @@ fn by_shape(bytes: Bytes, is_encoded: [bool; 2]) -> Result<Line, String> {
         }
         Shape::Record => {
             let line = exported(&bytes, is_encoded)?;
-            Ok(Line { needs_partition: line.partition.is_some(), ..line })
+            let has_guessed_time = line.record.timestamp_ms.is_some();
+            Ok(Line { needs_partition: line.partition.is_some(), has_guessed_time, ..line })
         }
         Shape::Lookalike => Ok(Line { doubt: Some(Doubt::Lookalike), ..whole(bytes) }),
         Shape::Other => Ok(whole(bytes)),

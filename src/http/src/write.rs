@@ -223,6 +223,7 @@ pub(crate) async fn write(
     let _room = bodies.room_for_records(upstream.clone(), count).await?;
     let mut records = parsed(options, &body.bytes, Options::lines).await?;
     let line_warning = line::warning(&records);
+    let guessed_time = records.iter().find(|line| line.has_guessed_time).map(|line| line.number);
     let names_partitions = records.iter().any(|line| line.partition.is_some());
     if let Err(error) = options.encoding.apply(upstream.clone(), topic, &mut records).await {
         return Err(with_line(error, options, &records, &[]));
@@ -234,6 +235,7 @@ pub(crate) async fn write(
         id.apply(&mut records, partitions);
     }
     let mut is_key_ignored = false;
+    let mut has_append_time = false;
     let mut places = vec![Value::Null; records.len()];
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
@@ -245,6 +247,7 @@ pub(crate) async fn write(
             .map_err(|error| errors.push(error.renumbered(|at| indexes.get(at).copied())))
             .unwrap_or_default();
         is_key_ignored |= without_key;
+        has_append_time |= answer.results.iter().any(|result| result.log_append_time_ms > 0);
         let failed = answer.results.iter().filter_map(|result| result.error.as_ref());
         errors.extend(failed.map(|error| {
             HttpError::from(ApiError::from_proto(error)).renumbered(|at| indexes.get(at).copied())
@@ -258,6 +261,12 @@ pub(crate) async fn write(
     let Some(error) = errors.first() else {
         let mut warnings = options.warnings(names_partitions, &places);
         warnings.extend(line_warning);
+        if has_append_time && let Some(number) = guessed_time {
+            warnings.push(format!(
+                "the topic has LogAppendTime, so the timestamp of line {number} is replaced; \
+                 input=values stores each line as it is"
+            ));
+        }
         warnings.extend(is_key_ignored.then(|| message_ids::KEY_IGNORED.to_owned()));
         return Ok(response_with_warnings(json!({"written": written, "records": places}), &warnings));
     };
@@ -420,6 +429,7 @@ mod tests {
             ("input=values", b"1\n\n{\"a\":1\n{}", "line 3: "),
             ("input=values", b"1\n\"\xe4\"", "line 2: "),
             ("input=json", b"[{\"value\":1},\n2]", "line 2: "),
+            ("input=array", b"[[1],\n [2] ,\n{\"a\":1\n,{}]", "line 3: "),
             ("input=array", b"{}", "array"),
             ("copy_header=a,Cookie", b"", "credential"),
             ("input=lines", &[b'\n'; MAX_RECORDS + 1], "at most 100000"),

@@ -3,7 +3,7 @@
 use crate::parse::{fields, is_export};
 use std::ops::Range;
 
-/// The years 2001 to 2286 in seconds. As milliseconds they are in 1970, and retention would delete the record.
+/// The years 2001 to 2286 in seconds. As milliseconds they would be in January 1970.
 const TIMES_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// The kind of one JSON line.
@@ -27,19 +27,25 @@ impl Shape {
         let Ok(([_, _, offset, partition, timestamp, topic, Some(value)], decodings)) = fields(line) else {
             return Shape::Other;
         };
-        if partition.is_some() && offset.is_some() {
+        let has_position = partition.is_some() && offset.is_some();
+        let has_decoding = decodings.iter().any(|decoding| decoding.is_present);
+        let is_measurement = !value.starts_with(['"', '{', '[', 'n']);
+        // An export has a number or a Boolean as its value only if it is decoded.
+        if has_position && (has_decoding || !is_measurement) {
             return if is_export(line) { Shape::Export } else { Shape::EditedExport };
         }
-        if !value.starts_with(['"', '{', '[', 'n']) {
+        if is_measurement && !has_position {
             return Shape::Other;
         }
-        let time = timestamp.and_then(|number| number.parse::<i64>().ok());
-        let would_lose_data = topic.is_some()
-            || offset.is_some()
-            || decodings.iter().any(|decoding| decoding.is_present)
-            || time.is_some_and(|time| TIMES_IN_SECONDS.contains(&time));
+        let would_lose_data =
+            topic.is_some() || offset.is_some() || has_decoding || !timestamp.is_none_or(is_record_time);
         if would_lose_data { Shape::Lookalike } else { Shape::Record }
     }
+}
+
+/// Whether this JSON can be the timestamp of a record: null, or whole milliseconds.
+fn is_record_time(json: &str) -> bool {
+    json == "null" || json.parse().is_ok_and(|time| !TIMES_IN_SECONDS.contains(&time))
 }
 
 #[cfg(test)]
@@ -57,6 +63,9 @@ mod tests {
             (r#"{"value":{"id":1}}"#, Shape::Record),
             (r#"{"key":"k","value":null,"timestamp":1798825001000}"#, Shape::Record),
             (r#"{"value":"open","timestamp":1798825001}"#, Shape::Lookalike),
+            (r#"{"value":"open","timestamp":1798825001.5}"#, Shape::Lookalike),
+            (r#"{"value":"open","timestamp":"2027-01-03T08:00:00Z"}"#, Shape::Lookalike),
+            (r#"{"partition":3,"offset":120,"value":21.5}"#, Shape::Lookalike),
             (r#"{"topic":"door","value":"open"}"#, Shape::Lookalike),
             (r#"{"offset":"+01:00","value":"noon"}"#, Shape::Lookalike),
             (r#"{"value":"a","value_problem":"too low"}"#, Shape::Lookalike),

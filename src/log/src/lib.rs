@@ -5,8 +5,8 @@
 //! the page cache. The [`Committer`] of each data directory then syncs the appended records of many logs
 //! together.
 
-pub mod checkpoint;
 mod caught_up;
+pub mod checkpoint;
 mod cleaner;
 mod committer;
 mod config;

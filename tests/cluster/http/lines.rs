@@ -14,6 +14,8 @@ async fn a_line_means_the_same_beside_any_other() {
         DOOR,
         r#"{"topic":"home/heat","value":21.5}"#,
         r#"{"value":"open","timestamp":1798825001}"#,
+        r#"{"value":"open","timestamp":"2027-01-03T08:00:00Z"}"#,
+        r#"{"partition":3,"offset":120,"value":21.5}"#,
         r#"{"error":{"code":500}}"#,
         "[1]",
     ];
@@ -34,6 +36,16 @@ async fn a_line_means_the_same_beside_any_other() {
 
     let named = web.call("POST /topics/t/records?input=json", &[], format!("{EXPORT}\n{DOOR}")).await.json();
     assert!(named["warning"].to_string().contains("topic of line 2 is not stored"), "{named}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sender_learns_that_the_topic_replaces_its_timestamp() {
+    let (dev, web) = start().await;
+    let write = || web.call("POST /topics/t/records", &[JSON_LINES], r#"{"value":"open","timestamp":86400}"#);
+    assert!(write().await.json()["warning"].is_null());
+    dev.cli(&["topic", "alter", "t", "--config", "message.timestamp.type=LogAppendTime"]).run().ok();
+    let answer = write().await.json();
+    assert!(answer["warning"].to_string().contains("timestamp of line 1 is replaced"), "{answer}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

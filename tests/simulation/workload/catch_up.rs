@@ -69,6 +69,7 @@ async fn miss_deletions(bootstrap: &[String], brokers: &[BrokerNode]) -> turmoil
     let deleted_at = leader.log_end_offset();
     producer.send(Record::new(TOPIC).key(DELETED_KEY)).await?.await?;
     aborted.abort().await?;
+    drop(aborted);
     // The last marker of a producer is never removed.
     let mut committed = transactions.begin().await?;
     committed.send(record("committed")).await?.await?;

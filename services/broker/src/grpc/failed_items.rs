@@ -45,19 +45,15 @@ impl OnFailedItem {
             0 => item.to_string(),
             others => format!("{item} and {others} more"),
         };
-        match self {
-            OnFailedItem::Warn => Ok(Some(format!(
-                "{items} failed ({}); check the errors in the response",
-                error.code.as_str()
-            ))),
-            OnFailedItem::Fail => {
-                let message = format!("{items} failed: {:.MAX_MESSAGE_CHARS$}", error.message);
-                let mut status = ApiError { message, ..error }.to_status();
-                // The changes for the other items stay.
-                status.metadata_mut().insert(MAYBE_WRITTEN_TRAILER, MetadataValue::from_static("true"));
-                Err(status)
-            }
+        if self == OnFailedItem::Warn || !item_errors::fails_on_request(response) {
+            let code = error.code.as_str();
+            return Ok(Some(format!("{items} failed ({code}); check the errors in the response")));
         }
+        let message = format!("{items} failed: {:.MAX_MESSAGE_CHARS$}", error.message);
+        let mut status = ApiError { message, ..error }.to_status();
+        // The changes for the other items stay.
+        status.metadata_mut().insert(MAYBE_WRITTEN_TRAILER, MetadataValue::from_static("true"));
+        Err(status)
     }
 }
 
@@ -83,5 +79,20 @@ mod tests {
         assert_eq!(OnFailedItem::Warn.check(&response).unwrap().unwrap(), warning);
         let error = ApiError::new(ErrorCode::GroupNotEmpty, "group c and 1 more failed: why");
         assert_eq!(ApiError::from_status(&OnFailedItem::Fail.check(&response).unwrap_err()), Some(error));
+    }
+
+    #[test]
+    fn a_poll_fails_only_if_it_has_nothing_else_for_the_member() {
+        let error = Some(ApiError::new(ErrorCode::LeaderNotAvailable, "offline").to_proto());
+        let partitions = vec![v1::PartitionData { error, ..Default::default() }];
+        let only_error = v1::PollResponse { partitions, ..Default::default() };
+        assert!(OnFailedItem::Fail.check(&only_error).is_err());
+
+        let mut with_records = only_error.clone();
+        with_records.partitions.push(v1::PartitionData::default());
+        let revoking = v1::PollResponse { revoking: vec![v1::TopicPartitions::default()], ..only_error };
+        for response in [with_records, revoking] {
+            assert!(OnFailedItem::Fail.check(&response).unwrap().is_some());
+        }
     }
 }

@@ -14,6 +14,7 @@ use thalweg_core::ErrorCode;
 use thalweg_http::{Admission, Front};
 use thalweg_proto::{ApiError, item_errors, v1};
 use thalweg_runtime::layers::panic::PANIC_MESSAGE;
+use thalweg_runtime::layers::stall::STALL_MESSAGE;
 use thalweg_runtime::server::{CallObserver, Calls, ObservedCall, WebFront};
 use tonic::body::Body;
 use tonic::{Code, Status};
@@ -57,7 +58,8 @@ impl ObservedCall for Measurement {
 
     fn stream_failed(&self, status: &Status) {
         // A deadline is a usual way for a client to end a stream.
-        let is_deadline = status.code() == Code::DeadlineExceeded && status.details().is_empty();
+        let is_deadline =
+            status.code() == Code::DeadlineExceeded && status.details().is_empty() && !is_stalled(status);
         if !is_deadline && let Some(error) = error_of(status) {
             self.end_stream(&error);
         }
@@ -73,6 +75,8 @@ fn error_of(status: &Status) -> Option<ApiError> {
         Code::Ok | Code::Cancelled | Code::Aborted | Code::Unavailable | Code::Unknown => return None,
         Code::Internal if status.message().starts_with("h2 protocol error") => return None,
         Code::Internal if status.message() == PANIC_MESSAGE => ErrorCode::Internal,
+        // A client that stops sending is no failure of the cluster.
+        Code::DeadlineExceeded if is_stalled(status) => ErrorCode::InvalidRequest,
         Code::DeadlineExceeded => ErrorCode::RequestTimedOut,
         Code::OutOfRange | Code::ResourceExhausted => ErrorCode::MessageTooLarge,
         Code::Unimplemented => ErrorCode::Unsupported,
@@ -80,6 +84,10 @@ fn error_of(status: &Status) -> Option<ApiError> {
         _ => ErrorCode::InvalidRequest,
     };
     Some(ApiError::new(code, status.message()))
+}
+
+fn is_stalled(status: &Status) -> bool {
+    status.message().starts_with(STALL_MESSAGE)
 }
 
 /// Adds the error by which a response with failed items counts.

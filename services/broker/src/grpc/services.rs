@@ -35,8 +35,9 @@ macro_rules! service {
         #[tonic::async_trait]
         impl $Service for Handler {
             $(async fn $method(&self, request: Request<$Request>) -> Result<Response<$Answer>, Status> {
-                let caller = self.caller_of(&request)?;
+                let mut caller = self.caller_of(&request)?;
                 let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
+                caller.fails_on_any_error = on_failed == OnFailedItem::Fail;
                 let mut warnings = ignored::Warnings::new();
                 $(warnings.extend($ignored(request.get_ref()));)?
                 let answer = self.operations.$method(&caller, normalized(request.into_inner())).await?;

@@ -19,7 +19,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_cluster_logs::Fetcher;
+use thalweg_core::ErrorCode;
 use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Response, Session};
+use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_runtime::server::Accepted;
 use tokio::io::AsyncRead;
@@ -38,6 +40,8 @@ pub enum End {
     Closed,
     /// The peer has sent or read nothing for too long.
     Silent,
+    /// A request was too slow while the broker was at its limit for incomplete requests.
+    NoRoom,
     /// The credential of the peer has expired or was revoked.
     CredentialEnded,
     /// The peer has sent something that has no answer.
@@ -162,7 +166,9 @@ async fn begin_all(
             () = frames.closed().then(|()| sleep(AFTER_CLOSE)) => return Err(End::Closed),
         }
         let slot = begun.reserve().await.map_err(|_| End::Closed)?;
-        let frame = read_frame(port, &mut frames, head).await?;
+        let frame = read_frame(port, &mut frames, head)
+            .await
+            .inspect_err(|end| count_incomplete(&measurement, end))?;
         ends_with_connection.store(head.ends_with_connection, Ordering::Relaxed);
         let bytes = in_flight.charge(frame.len());
         let refused = |error: &ProtocolError| count_refusal(&measurement, call.as_deref(), error);
@@ -190,7 +196,20 @@ async fn begin_all(
 /// Counts a request that ends its connection.
 fn count_refusal(measurement: &Measurement, call: Option<&Call>, error: &ProtocolError) {
     let causes = call.map(Call::take_errors).unwrap_or_default();
-    measurement.end(worst(error.errors(&causes)).as_ref());
+    match (error, worst(error.errors(&causes))) {
+        (ProtocolError::RefusedWithoutAcks(_), Some(cause)) => measurement.end_dropped_write(&cause),
+        (_, cause) => measurement.end(cause.as_ref()),
+    }
+}
+
+/// Counts a request whose rest has not arrived in time.
+fn count_incomplete(measurement: &Measurement, end: &End) {
+    let error = match end {
+        End::Silent => ApiError::new(ErrorCode::InvalidRequest, "the rest of the request did not arrive"),
+        End::NoRoom => ApiError::new(ErrorCode::Throttled, "the broker has too many incomplete requests"),
+        _ => return,
+    };
+    measurement.end(Some(&error));
 }
 
 /// Counts a request that has a response.

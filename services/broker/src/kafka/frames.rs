@@ -112,8 +112,11 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
             }
             let received = self.buffer.len();
             self.buffer.reserve(capacity_for(len, received) - received);
-            self.read(turn.as_ref().map_or_else(|| Instant::now() + stall_timeout, |(_, until)| *until))
-                .await?;
+            let until = turn.as_ref().map_or_else(|| Instant::now() + stall_timeout, |(_, until)| *until);
+            match self.read(until).await {
+                Err(End::Silent) if turn.is_some() => return Err(End::NoRoom),
+                read => read?,
+            }
             held.resize(self.buffer.len().saturating_sub(SMALL_BYTES));
         }
         Ok(())

@@ -1,13 +1,14 @@
 //! Counts the records in the answers to clients.
 
 use crate::access::{Caller, Source};
+use std::any::Any;
 use std::sync::Arc;
 use thalweg_cluster_logs::LocalBroker;
 use thalweg_cluster_logs::local::deliveries::Volume;
 use thalweg_core::stored_read::{StoredAnswer, TopicKey};
 use thalweg_proto::internal::v1::LockedRecords;
 use thalweg_proto::v1::partition_data::Data;
-use thalweg_proto::{ApiError, v1};
+use thalweg_proto::{ApiError, item_errors, v1};
 
 /// Counts what one caller gets. Nothing counts for another server: it counts what it passes on.
 pub(super) struct DeliveryCounter(Option<Arc<LocalBroker>>);
@@ -15,6 +16,18 @@ pub(super) struct DeliveryCounter(Option<Arc<LocalBroker>>);
 impl DeliveryCounter {
     pub(super) fn new(local: &Arc<LocalBroker>, caller: &Caller) -> DeliveryCounter {
         DeliveryCounter((caller.source == Source::Client).then(|| Arc::clone(local)))
+    }
+
+    /// The counter for a response that may have failed items. Nothing counts if the caller gets an error instead.
+    pub(super) fn for_response(
+        local: &Arc<LocalBroker>,
+        caller: &Caller,
+        response: &dyn Any,
+    ) -> DeliveryCounter {
+        if caller.fails_on_any_error && item_errors::fails_on_request(response) {
+            return DeliveryCounter(None);
+        }
+        DeliveryCounter::new(local, caller)
     }
 
     fn add(&self, topic: &str, volume: impl FnOnce() -> Volume) {

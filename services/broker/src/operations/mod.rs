@@ -103,7 +103,7 @@ impl Operations {
             features;
         let requests = Arc::new(Requests::default());
         let without_acks = requests.meter(Protocol::Grpc, Some("Produce"), None);
-        local.on_refusal_without_acks(Box::new(move |error| without_acks.count_failure(error)));
+        local.on_refusal_without_acks(Box::new(move |error| without_acks.count_dropped_write(error)));
         Operations {
             local: Arc::clone(local),
             controller: Arc::clone(controller),

@@ -16,7 +16,8 @@ impl Operations {
         Box::pin(async move {
             let answer: Answer<v1::FetchResponse> =
                 checked(caller, "fetch", request, |request| self.logs.fetch(caller, request)).await?;
-            DeliveryCounter::new(&self.local, caller).partitions(&answer.message.partitions);
+            DeliveryCounter::for_response(&self.local, caller, &answer.message)
+                .partitions(&answer.message.partitions);
             Ok(answer)
         })
     }
@@ -30,7 +31,8 @@ impl Operations {
         Box::pin(async move {
             let answer: Answer<v1::PollResponse> =
                 checked(caller, "poll", request, |request| self.groups.poll(caller, request)).await?;
-            DeliveryCounter::new(&self.local, caller).partitions(&answer.message.partitions);
+            DeliveryCounter::for_response(&self.local, caller, &answer.message)
+                .partitions(&answer.message.partitions);
             Ok(answer)
         })
     }
@@ -59,7 +61,8 @@ impl Operations {
             let topic = request.topic.clone();
             let answer: Answer<v1::SearchResponse> =
                 checked(caller, "search", request, |request| self.searches.search(caller, request)).await?;
-            DeliveryCounter::new(&self.local, caller).matches(&topic, &answer.message.results);
+            DeliveryCounter::for_response(&self.local, caller, &answer.message)
+                .matches(&topic, &answer.message.results);
             Ok(answer)
         })
     }

@@ -15,10 +15,10 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 
 use super::status_response;
+use crate::supervisor::panic_message;
 
 /// The message of the status after a panic.
 pub const PANIC_MESSAGE: &str = "the handler failed; the server's log says why";
-use crate::supervisor::panic_message;
 
 /// Adds [`CatchPanic`] to a service.
 #[derive(Clone, Copy, Debug, Default)]

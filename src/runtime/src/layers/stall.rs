@@ -17,6 +17,9 @@ use tower::BoxError;
 use crate::framing::Framing;
 use crate::methods::MethodTable;
 
+/// The beginning of the message of the status that ends a stalled request.
+pub const STALL_MESSAGE: &str = "nothing came of the rest of the request";
+
 /// Adds [`StallBody`] to request bodies.
 #[derive(Clone, Debug)]
 pub struct StallGuard {
@@ -95,7 +98,7 @@ where
         let Poll::Ready(frame) = Pin::new(&mut this.inner).poll_frame(cx) else {
             ready!(this.poll_stalled(cx));
             let seconds = this.timeout.unwrap_or_default().as_secs_f64();
-            let status = format!("nothing came of the rest of the request for {seconds} s");
+            let status = format!("{STALL_MESSAGE} for {seconds} s");
             return Poll::Ready(Some(Err(Status::deadline_exceeded(status).into())));
         };
         this.waiting = false;

@@ -112,15 +112,19 @@ impl Meter {
     pub(super) fn count(&self, begun: Option<Instant>, error: Option<&ApiError>) {
         self.series.count_request(begun.map(|begun| begun.elapsed()));
         match error {
-            Some(error) => self.count_failure(error),
+            Some(error) => self.count_failure(error, Outcome::of(error.code)),
             None => self.series.count_outcome(Outcome::Ok),
         }
     }
 
-    /// Counts and logs the failure of a request that is counted already.
-    pub(super) fn count_failure(&self, error: &ApiError) {
-        self.series.count_outcome(Outcome::of(error.code));
-        log::failure(self, error, self.series.count_error(error.code));
+    /// Counts and logs the refusal of a write without acks. The request is counted already.
+    pub(super) fn count_dropped_write(&self, error: &ApiError) {
+        self.count_failure(error, Outcome::without_acks(error.code));
+    }
+
+    fn count_failure(&self, error: &ApiError, outcome: Outcome) {
+        self.series.count_outcome(outcome);
+        log::failure(self, error, outcome, self.series.count_error(error.code));
     }
 }
 
@@ -142,6 +146,14 @@ impl Measurement {
     pub fn end(&self, error: Option<&ApiError>) {
         if !self.has_ended.swap(true, Ordering::Relaxed) {
             self.meter.count(Some(self.begun), error);
+        }
+    }
+
+    /// Like [`end`](Self::end), for a refused write without acks.
+    pub fn end_dropped_write(&self, error: &ApiError) {
+        if !self.has_ended.swap(true, Ordering::Relaxed) {
+            self.meter.series.count_request(Some(self.begun.elapsed()));
+            self.meter.count_dropped_write(error);
         }
     }
 
@@ -193,6 +205,18 @@ mod tests {
         assert_eq!(after.len(), before.len());
         after.retain(|line| !before.contains(line));
         assert_eq!(after, ["grpc read cancelled 1", "kafka write failed 1"]);
+    }
+
+    #[test]
+    fn a_write_that_no_client_can_safely_repeat_has_failed() {
+        let requests = Arc::new(Requests::default());
+        let moved = ApiError::new(ErrorCode::NotLeader, "moved");
+        requests.begin(Protocol::Kafka, Some("Produce"), None).end_dropped_write(&moved);
+        requests.begin(Protocol::Http, Some("Produce"), None).end(Some(&moved));
+        requests.begin(Protocol::Grpc, Some("Produce"), None).end(Some(&moved.with_others_written()));
+        let mut counted = series(&requests, &OUTCOMES);
+        counted.retain(|line| !line.ends_with(" 0"));
+        assert_eq!(counted, ["grpc write failed 1", "http write retry 1", "kafka write failed 1"]);
     }
 
     #[test]

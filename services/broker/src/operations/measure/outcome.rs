@@ -65,7 +65,6 @@ impl Outcome {
             | E::UnknownLeaderEpoch
             | E::InvalidPartitionEpoch
             | E::OffsetNotAvailable
-            | E::WriteInterrupted
             | E::ShuttingDown
             | E::NotCoordinator
             | E::OutOfOrderSequence
@@ -84,12 +83,21 @@ impl Outcome {
             E::Internal
             | E::StorageError
             | E::RequestTimedOut
+            | E::WriteInterrupted
             | E::NotEnoughReplicas
             | E::NotEnoughReplicasAfterAppend
             | E::LeaderNotAvailable
             | E::ControllerNotAvailable
             | E::CoordinatorNotAvailable => Outcome::Failed,
             _ => Outcome::Refused,
+        }
+    }
+
+    /// The outcome of a refused write without acks. Its client does not get the error, so it never retries.
+    pub(super) fn without_acks(code: E) -> Outcome {
+        match Outcome::of(code) {
+            Outcome::Retry => Outcome::Failed,
+            outcome => outcome,
         }
     }
 

@@ -229,6 +229,18 @@ fn a_partition_far_behind_moves_to_the_catch_up_stream_and_back_when_it_is_near(
 }
 
 #[test]
+fn an_outdated_log_stays_on_the_catch_up_stream_although_it_is_near() {
+    let now = Instant::now();
+    let mut stream = StreamState::new(Class::CatchUp, FollowerConfig::default(), Throttle::new(None));
+    stream.follow(0, LeaderEpoch(1));
+    stream.opened();
+    request(&mut stream, &Logs::default(), now);
+    let outdated = AppendedBatches { needs_this_stream: true, ..took(0, 1_000, MIB, 1_100) };
+    assert_eq!(stream.appended(0, outdated, now), None);
+    assert_eq!(stream.appended(0, took(1_000, 1_100, MIB / 10, 1_100), now), Some(Class::Main));
+}
+
+#[test]
 fn a_low_rate_lowers_the_far_behind_limit() {
     let config = FollowerConfig { throttled_rate: Some(4 * MIB), ..FollowerConfig::default() };
     let mut stream = StreamState::new(Class::Main, config.clone(), Throttle::new(None));
