@@ -96,7 +96,7 @@ pub enum Detail {
         /// The coordinator's endpoint, `host:port`.
         endpoint: String,
     },
-    /// With `InvalidRecord`: which record it is.
+    /// With `InvalidRecord`, and with `InvalidRequest` for a record's key or message id: which record it is.
     Record {
         /// Its place in the request or the batch, from 0 on.
         index: u32,
@@ -126,6 +126,16 @@ impl ApiError {
         let index = u32::try_from(index).unwrap_or(u32::MAX);
         ApiError::new(ErrorCode::InvalidRecord, format!("record at index {index}: {why}"))
             .with_detail(Detail::Record { index })
+    }
+
+    /// The same error for a record that has another place in a larger request. Other errors stay as they are.
+    #[must_use]
+    pub fn renumbered(self, place_of: impl FnOnce(usize) -> Option<usize>) -> ApiError {
+        let moved = self.record().and_then(|(index, why)| Some(ApiError::of_record(place_of(index)?, why)));
+        match moved {
+            Some(moved) => ApiError { code: self.code, field: self.field, ..moved },
+            None => self,
+        }
     }
 
     /// The place of the record and the reason, if the error is one of [`of_record`](Self::of_record).

@@ -49,6 +49,9 @@ def invalid_records(system: Deployment, _stack: ExitStack) -> None:
 
 def missing_topic(system: Deployment, stack: ExitStack) -> None:
     stack.enter_context(repeating(system.http, "POST", "/queues/lost/receive?topic=missing"))
+    # These clients ask for the topic's metadata, and send no write.
+    for protocol in ("grpc", "kafka"):
+        stack.enter_context(repeating(system.write, protocol, "missing"))
 
 
 def missing_permission(system: Deployment, stack: ExitStack) -> None:
@@ -157,7 +160,10 @@ STAGES = [
         Cause(failing_worker, ["ThalwegQueueDeliveriesFail group=resizers"]),
         Cause(no_worker, ["ThalwegQueueWithoutWorkers group=reporters", "ThalwegQueueRecordTooOld group=reporters"]),
         Cause(invalid_records, [*on_each_port("ThalwegWritesRefused"), "ThalwegSchemaValidationRefuses topic=orders"]),
-        Cause(missing_topic, ["ThalwegReadsRefused protocol=http"]),
+        Cause(
+            missing_topic,
+            ["ThalwegReadsRefused protocol=http", "ThalwegTopicMissing protocol=grpc", "ThalwegTopicMissing protocol=kafka"],
+        ),
         Cause(missing_permission, on_each_port("ThalwegRequestsDenied")),
         Cause(many_connections, [f"ThalwegConnectionsRefused port={port}" for port in ("public", "kafka", "http")]),
         Cause(

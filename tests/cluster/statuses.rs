@@ -109,6 +109,32 @@ async fn check_other_items(api: &Api) {
     admin.describe_topics(with_header(both, "true")).await.unwrap();
 }
 
+async fn check_index_of_record_without_key(api: &Api) {
+    api.create_topic("compacted", 2, &[("cleanup.policy", "compact")]).await;
+    let mut request =
+        v1::ProduceRequest { topic: "compacted".into(), fail_on_any_error: true, ..write([SMALL; 2]) };
+    if let Some(Payload::Records(set)) = &mut request.payload {
+        set.records.push(v1::Record::default());
+    }
+    let error = refused(api.produce(request).await, Code::InvalidArgument, ErrorCode::InvalidRequest);
+    assert_eq!(error.record().map(|(index, _)| index), Some(2), "{error}");
+}
+
+/// The calls for a group's offsets refuse the id of another topic beside a name.
+async fn check_id_of_another_topic(api: &Api) {
+    let mut groups = api.groups.clone();
+    let group_id = || "g".to_owned();
+    let topics =
+        || vec![v1::TopicPartitions { topic: "t".into(), topic_id: vec![7; 16].into(), partitions: vec![0] }];
+    let to = Some(v1::reset_offsets_request::To::Offset(0));
+    let reset = v1::ResetOffsetsRequest { group_id: group_id(), topics: topics(), to, ..Default::default() };
+    refused(groups.reset_offsets(reset).await, Code::NotFound, ErrorCode::UnknownTopic);
+    let fetch = v1::FetchOffsetsRequest { group_id: group_id(), topics: topics(), ..Default::default() };
+    refused(groups.fetch_offsets(fetch).await, Code::NotFound, ErrorCode::UnknownTopic);
+    let delete = v1::DeleteOffsetsRequest { group_id: group_id(), topics: topics() };
+    refused(groups.delete_offsets(delete).await, Code::NotFound, ErrorCode::UnknownTopic);
+}
+
 async fn check_topic_ids(api: &Api) {
     let mut admin = api.admin.clone();
     let described = admin.describe_topics(v1::DescribeTopicsRequest { names: vec!["t".into()] }).await;
@@ -140,6 +166,8 @@ async fn failed_items_give_a_warning_or_a_status() {
     check_write_without_success(&api).await;
     check_partial_write(&api).await;
     check_other_items(&api).await;
+    check_index_of_record_without_key(&api).await;
+    check_id_of_another_topic(&api).await;
     check_topic_ids(&api).await;
 }
 

@@ -502,6 +502,23 @@ tests:
               description: A consumer repeats an invalid request, for example for a topic that does not exist.
               runbook: docs/runbooks/failed-requests.md
       - {eval_time: 30m, alertname: ThalwegReadsRefused}
+  - name: a client keeps asking for a missing topic
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_request_errors_total{protocol="kafka",operation="Metadata",code="UNKNOWN_TOPIC"}', values: '0+1x20 20x20'}
+      # This client has started shortly before its topic was created.
+      - {series: 'thalweg_request_errors_total{protocol="grpc",operation="Metadata",code="UNKNOWN_TOPIC"}', values: '0x5 500x35'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: ThalwegTopicMissing}
+      - eval_time: 22m
+        alertname: ThalwegTopicMissing
+        exp_alerts:
+          - exp_labels: {severity: warning, protocol: kafka}
+            exp_annotations:
+              summary: "Clients keep asking over kafka for a topic that does not exist"
+              description: A producer drops its records after its timeout. The broker's log names the client and the topic.
+              runbook: docs/runbooks/failed-requests.md
+      - {eval_time: 35m, alertname: ThalwegTopicMissing}
   - name: requests keep being denied
     interval: 1m
     input_series:

@@ -404,6 +404,15 @@ groups:
           summary: "Reads over {{ $labels.protocol }} keep being refused"
           description: A consumer repeats an invalid request, for example for a topic that does not exist.
           runbook: docs/runbooks/failed-requests.md
+      # Many clients ask for a topic's metadata first, and never send the write or the read that would fail.
+      - alert: ThalwegTopicMissing
+        expr: sum by (protocol) (rate(thalweg_request_errors_total{operation="Metadata",code=~"UNKNOWN_TOPIC|INVALID_TOPIC_NAME"}[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients keep asking over {{ $labels.protocol }} for a topic that does not exist"
+          description: A producer drops its records after its timeout. The broker's log names the client and the topic.
+          runbook: docs/runbooks/failed-requests.md
       - alert: ThalwegRequestsDenied
         expr: sum by (protocol) (rate(thalweg_request_outcomes_total{outcome="denied"}[5m])) > 0
         for: 10m

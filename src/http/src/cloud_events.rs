@@ -22,14 +22,18 @@ pub(crate) fn set_type_of_one_event(headers: &mut Vec<Header>) {
     headers.push(Header::new(b"content-type", Some(Bytes::from_static(JSON_EVENT))));
 }
 
-/// A warning for each attribute of an event in binary mode that is missing from the `stored` headers.
+/// A warning for each attribute in the request's headers that is missing from the `stored` headers.
 pub(crate) fn dropped_attributes(request: &HeaderMap, stored: &[Header]) -> Vec<String> {
-    if !is_binary(request) {
-        return Vec::new();
-    }
+    let reason =
+        if is_binary(request) { "it may be a credential" } else { "the header ce-specversion is missing" };
+    // The parameter `copy_header` keeps the name of the request's header.
+    let is_stored = |name: &str| {
+        let mut keys = stored.iter().map(|header| header.key.as_str());
+        keys.any(|key| key.strip_prefix("ce_").or(key.strip_prefix("ce-")) == Some(name))
+    };
     let attributes = request.keys().filter_map(|name| name.as_str().strip_prefix("ce-"));
     attributes
-        .filter(|name| stored.iter().all(|header| header.key.strip_prefix("ce_") != Some(*name)))
-        .map(|name| format!("the attribute {name} is not stored, because it may be a credential"))
+        .filter(|name| !is_stored(name))
+        .map(|name| format!("the attribute {name} is not stored, because {reason}"))
         .collect()
 }

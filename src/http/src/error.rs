@@ -54,12 +54,7 @@ impl HttpError {
 
     /// If the error is about a record: gives that record the place that it has in the whole request.
     pub(crate) fn renumbered(self, place_of: impl FnOnce(usize) -> Option<usize>) -> HttpError {
-        let moved =
-            self.error.record().and_then(|(index, why)| Some(ApiError::of_record(place_of(index)?, why)));
-        match moved {
-            Some(moved) => ApiError { field: self.error.field, ..moved }.into(),
-            None => self,
-        }
+        HttpError { error: Box::new(self.error.renumbered(place_of)), ..self }
     }
 
     /// Names the line of the body that has caused the error.

@@ -32,7 +32,7 @@ mod upstream;
 mod webhook;
 mod write;
 
-pub use upstream::Admission;
+pub use upstream::{Admission, SentRecords};
 
 use body::Bodies;
 use cookie::Cookie;

@@ -2,7 +2,7 @@
 
 use crate::input::Input;
 use bytes::Bytes;
-use thalweg_core::{ErrorCode, Timestamp, message_id};
+use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_json::Shape;
 use thalweg_proto::{ApiError, v1};
 
@@ -149,12 +149,6 @@ pub(crate) fn cause_of<'a>(error: &ApiError, mut lines: impl Iterator<Item = &'a
         ErrorCode::MessageTooLarge => lines.max_by_key(|line| line.payload_bytes()),
         ErrorCode::InvalidTimestamp => {
             lines.find(|line| line.record.timestamp_ms.is_some_and(is_refused_time))
-        }
-        ErrorCode::InvalidRequest if error.message.contains("cleanup.policy") => {
-            lines.find(|line| line.record.key.is_none())
-        }
-        ErrorCode::InvalidRequest if error.message.contains(message_id::ID_HEADER) => {
-            lines.find(|line| message_id::requested(line.record.stored_headers()).is_err())
         }
         _ => None,
     }

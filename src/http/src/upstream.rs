@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use thalweg_proto::v1;
 use thalweg_runtime::server::{Calls, ObservedCall};
 use tonic::body::Body;
 use tower::Service;
@@ -29,6 +30,13 @@ impl Admission {
     pub fn is_granted(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
+}
+
+/// An extension of a request that counts the records of a read. A read of the HTTP API sends only some of the
+/// records that it gets from Tail, so the broker does not count those.
+pub trait SentRecords: Send + Sync {
+    /// Counts records of this topic that the client gets.
+    fn count(&self, topic: &str, records: &mut dyn Iterator<Item = &v1::Record>);
 }
 
 /// A transport for the generated clients. Each call has the request's credential, trace context and connection.
@@ -57,6 +65,11 @@ impl Upstream {
 
     /// Whom to tell of a failure after the head of the response.
     pub(crate) fn observer(&self) -> Option<Arc<dyn ObservedCall>> {
+        self.connection.get().cloned()
+    }
+
+    /// The counter of the records that a read sends.
+    pub(crate) fn sent_records(&self) -> Option<Arc<dyn SentRecords>> {
         self.connection.get().cloned()
     }
 }

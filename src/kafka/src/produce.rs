@@ -233,8 +233,8 @@ fn refuse_batch(
         }
         codes::INVALID_RECORD | codes::INVALID_TIMESTAMP => {
             let invalid = match error.record().and_then(|(index, _)| index.try_into().ok()) {
-                Some(index) => vec![(index, error.clone())],
-                None => operations.invalid_records(topic, batch),
+                Some(index) if error.code == ErrorCode::InvalidRecord => vec![(index, error.clone())],
+                _ => operations.invalid_records(topic, batch),
             };
             for (batch_index, error) in invalid {
                 if error.code == ErrorCode::InvalidTimestamp {

@@ -3,13 +3,25 @@
 use crate::replicas::Partition;
 use std::path::Path;
 use thalweg_core::batch::BatchError;
+use thalweg_core::message_id;
 use thalweg_core::{BrokerId, ErrorCode, Offset, TopicPartition};
 use thalweg_log::{AppendError, OpenError, ReadError, StorageError};
 use thalweg_proto::{ApiError, Detail};
 
 /// A batch that was refused. `field` names its place in the request.
 pub fn of_batch(error: &BatchError, field: &str) -> ApiError {
-    ApiError::new(error.code(), error.to_string()).with_field(field)
+    let of_record = |index: &i32, why: &str| ApiError {
+        code: error.code(),
+        ..ApiError::of_record(index.unsigned_abs() as usize, why)
+    };
+    let refusal = match error {
+        BatchError::NoKey(index) => {
+            of_record(index, "the record has no key, which a compacted topic (cleanup.policy) requires")
+        }
+        BatchError::MessageId(index) => of_record(index, &message_id::InvalidId.to_string()),
+        _ => ApiError::new(error.code(), error.to_string()),
+    };
+    refusal.with_field(field)
 }
 
 /// An append that was refused.

@@ -1,7 +1,8 @@
 //! Each record and each request counts once, at the broker that the client has called.
 
 use super::{get, sum_of};
-use crate::harness::{Api, Cluster, Setup, batch, eventually, records, within};
+use crate::harness::{Api, Cluster, Dev, Setup, batch, eventually, free_ports, records, within};
+use crate::http::Web;
 use crate::kafka::Kafka;
 use kafka_wire::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_wire::{MetadataRequest, ShareFetchRequest, ShareGroupHeartbeatRequest};
@@ -166,6 +167,22 @@ async fn write(cluster: &Cluster, api: &Api) {
     api.produce(v1::ProduceRequest { acks: v1::Acks::None.into(), ..large }).await.unwrap();
     eventually("the write without acks is counted", || (refusals().iter().sum::<u64>() == 2).then_some(()));
     assert_eq!(counted(cluster, "thalweg_requests_total", ("operation", "Produce")), [0, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_http_read_counts_only_the_records_that_it_sends() {
+    let web = Web::free();
+    let metrics = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let dev = Dev::start_with_variables(vec![
+        ("THALWEG_HTTP_LISTEN", web.0.clone()),
+        ("THALWEG_METRICS_LISTEN", metrics.clone()),
+    ]);
+    dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
+    web.call("POST /topics/t/records?input=lines", &[], "a\nb\na\nb\nb").await;
+    for (query, total) in [("max_records=1", 1), ("filter=value=a", 3), ("", 8)] {
+        web.call(&format!("GET /topics/t/records?{query}"), &[], "").await;
+        assert_eq!(sum_of(&get(&metrics), "thalweg_topic_records_out_total", &[("topic", "t")]), total);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,13 +5,15 @@
 
 use super::address;
 use crate::access::Protocol;
+use crate::operations::Operations;
 use crate::operations::measure::{Measurement, Requests, worst_item};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use std::any::Any;
+use std::fmt;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
-use thalweg_http::{Admission, Front};
+use thalweg_http::{Admission, Front, SentRecords};
 use thalweg_proto::{ApiError, item_errors, v1};
 use thalweg_runtime::layers::panic::PANIC_MESSAGE;
 use thalweg_runtime::layers::stall::STALL_MESSAGE;
@@ -104,10 +106,21 @@ pub(super) fn note_item_errors<T: Any>(response: &mut tonic::Response<T>) {
 }
 
 /// The front end of the HTTP port, with a measurement around each request.
-#[derive(Debug)]
 pub(super) struct MeasuredFront {
     pub(super) front: Arc<Front>,
-    pub(super) requests: Arc<Requests>,
+    pub(super) operations: Arc<Operations>,
+}
+
+impl fmt::Debug for MeasuredFront {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.front.fmt(f)
+    }
+}
+
+impl SentRecords for MeasuredFront {
+    fn count(&self, topic: &str, records: &mut dyn Iterator<Item = &v1::Record>) {
+        self.operations.count_sent(topic, records);
+    }
 }
 
 impl WebFront for MeasuredFront {
@@ -117,10 +130,14 @@ impl WebFront for MeasuredFront {
         calls: Calls,
     ) -> BoxFuture<'static, Response<Body>> {
         let operation = self.front.operation(&request);
-        let measurement =
-            Arc::new(self.requests.begin(Protocol::Http, operation, address(request.extensions())));
+        let measurement = Arc::new(self.operations.requests().begin(
+            Protocol::Http,
+            operation,
+            address(request.extensions()),
+        ));
         request.extensions_mut().insert(Arc::clone(&measurement));
         request.extensions_mut().insert::<Arc<dyn ObservedCall>>(measurement.clone());
+        request.extensions_mut().insert::<Arc<dyn SentRecords>>(self.clone());
         let answering = Arc::clone(&self.front).answer(request, calls);
         Box::pin(async move {
             let response = answering.await;

@@ -88,7 +88,7 @@ pub fn web(parts: &Parts, cluster_id: &ClusterId) -> Result<GrpcServer, BuildErr
         cluster_id: cluster_id.to_string(),
         max_body_bytes: config.limits.max_request_bytes.min(MAX_HTTP_BODY),
     });
-    let front = MeasuredFront { front: Arc::new(front), requests: Arc::clone(parts.operations.requests()) };
+    let front = MeasuredFront { front: Arc::new(front), operations: Arc::clone(&parts.operations) };
     Ok(for_clients(parts, Protocol::Http)?.behind("broker-http", Arc::new(front)))
 }
 

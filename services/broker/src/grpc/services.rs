@@ -236,7 +236,13 @@ service!(impl ConsumerService {
         request: Request<v1::TailRequest>,
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
         let (caller, warnings) = (self.caller_of(&request)?, ignored::tail(request.get_ref()));
-        let message = self.operations.tail(&caller, normalized(request.into_inner())).await?;
+        let is_for_http_api = request.extensions().get::<thalweg_http::Admission>().is_some();
+        let request = normalized(request.into_inner());
+        let message = if is_for_http_api {
+            self.operations.uncounted_tail(&caller, request).await?
+        } else {
+            self.operations.tail(&caller, request).await?
+        };
         Ok(respond(Answer { message, charge: None }, warnings))
     }
 });

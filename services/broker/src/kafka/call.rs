@@ -19,7 +19,8 @@ use thalweg_core::{LeaderEpoch, Offset, TopicId};
 use thalweg_kafka::{Appended, Kind, LogDirectory, Outcome};
 use thalweg_partition::append::{Acks, Write};
 use thalweg_proto::internal::v1 as internal;
-use thalweg_proto::{ApiError, item_errors, v1};
+use thalweg_proto::item_errors::{self, Item};
+use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 use tokio::time::Instant;
 
@@ -132,8 +133,11 @@ impl Call {
     fn message<T: Any>(&self, answer: Result<Answer<T>, ApiError>) -> Result<T, ApiError> {
         let answer = self.noted(answer)?;
         answer.charge.into_iter().for_each(|charge| self.keep(charge));
-        for item in item_errors::of(&answer.message) {
-            self.note(&ApiError::from_proto(item.error));
+        for failed in item_errors::of(&answer.message) {
+            // The port asks for the brokers alone with the empty name, which explains no error of the client.
+            if failed.item != Item::Named("topic", "") {
+                self.note(&ApiError::from_proto(failed.error));
+            }
         }
         Ok(answer.message)
     }

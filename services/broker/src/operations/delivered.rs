@@ -1,7 +1,9 @@
 //! Counts the records in the answers to clients.
 
+use super::Operations;
 use crate::access::{Caller, Source};
 use std::any::Any;
+use std::slice;
 use std::sync::Arc;
 use thalweg_cluster_logs::LocalBroker;
 use thalweg_cluster_logs::local::deliveries::Volume;
@@ -9,6 +11,14 @@ use thalweg_core::stored_read::{StoredAnswer, TopicKey};
 use thalweg_proto::internal::v1::LockedRecords;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, item_errors, v1};
+
+impl Operations {
+    /// Counts the records that a front end has sent from [`Operations::uncounted_tail`].
+    pub fn count_sent<'a>(&self, topic: &str, records: impl Iterator<Item = &'a v1::Record>) {
+        let counter = DeliveryCounter(Some(Arc::clone(&self.local)));
+        counter.add(topic, || records.map(|record| Volume::of_records(slice::from_ref(record))).sum());
+    }
+}
 
 /// Counts what one caller gets. Nothing counts for another server: it counts what it passes on.
 pub(super) struct DeliveryCounter(Option<Arc<LocalBroker>>);

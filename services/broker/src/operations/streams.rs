@@ -42,11 +42,20 @@ impl Operations {
         caller: &Caller,
         request: v1::TailRequest,
     ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
-        request.check(&caller.access)?;
         let topic = request.topic.clone();
         let counter = DeliveryCounter::new(&self.local, caller);
-        let messages = self.logs.tail(caller, request).await?;
+        let messages = self.uncounted_tail(caller, request).await?;
         Ok(messages.inspect_ok(move |message| counter.records(&topic, &message.records)).boxed())
+    }
+
+    /// Follows a topic for a front end that sends only some of the records to its client.
+    pub async fn uncounted_tail(
+        &self,
+        caller: &Caller,
+        request: v1::TailRequest,
+    ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
+        request.check(&caller.access)?;
+        self.logs.tail(caller, request).await
     }
 
     /// Serves one member of a group.

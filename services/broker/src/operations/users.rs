@@ -442,6 +442,10 @@ impl Users {
             return Ok(v1::CheckAccessResponse { allowed: true, ..Default::default() });
         }
         let who = selected(&request.principal, "principal")?.or_else(|| access.principal().cloned());
+        if who.is_none() && !self.access.is_on() {
+            let reason = "this broker has no access control".to_owned();
+            return Ok(v1::CheckAccessResponse { allowed: true, reason, ..Default::default() });
+        }
         let who =
             who.ok_or_else(|| ApiError::invalid("principal", "name one: this broker does not know you"))?;
         let is_super_user = self.access.is_super_user(&who);

@@ -189,7 +189,8 @@ impl Shard {
         // The broker names the id of a topic that is set aside, and has checked the partition.
         let set_aside = asked.filter(|_| rules == Rules::Kafka && topics.topic(&name).is_none());
         let Some((topic, count)) = found.or(set_aside.map(|id| (id, i32::MAX))) else {
-            let message = format!("there is no topic {name} of that id; it may have been deleted");
+            let of_id = if asked.is_some() { " of that id" } else { "" };
+            let message = format!("there is no topic {name}{of_id}; it may have been deleted");
             return Err(Refusal::field(ErrorCode::UnknownTopic, "topic", message));
         };
         let partition = PartitionId(wanted.partition);

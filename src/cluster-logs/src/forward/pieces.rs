@@ -74,7 +74,8 @@ pub async fn produce_to_one(
         for group in
             records::encode(&records[piece.clone()], target, &options, settings.compression, now).groups
         {
-            check_batch(group.batch, &settings, logs.local.config.limits.max_inflated_bytes, now, "records")?;
+            check_batch(group.batch, &settings, logs.local.config.limits.max_inflated_bytes, now, "records")
+                .map_err(|error| error.renumbered(|in_piece| Some(piece.start + in_piece)))?;
         }
     }
     send_pieces(logs, request, pieces, until).await

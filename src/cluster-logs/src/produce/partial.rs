@@ -48,13 +48,7 @@ fn is_in_doubt(error: &ApiError) -> bool {
 /// Converts the index of an invalid record among those of its partition to its index in the request.
 fn with_index_in_request(error: ApiError, partition: i32, positions: &[v1::RecordPosition]) -> ApiError {
     let mut indexes = (0..positions.len()).filter(|index| positions[*index].partition == partition);
-    if !error.is_after_written()
-        && let Some((in_partition, why)) = error.record()
-        && let Some(in_request) = indexes.nth(in_partition)
-    {
-        return ApiError { field: error.field.clone(), ..ApiError::of_record(in_request, why) };
-    }
-    error
+    if error.is_after_written() { error } else { error.renumbered(|in_partition| indexes.nth(in_partition)) }
 }
 
 #[cfg(test)]

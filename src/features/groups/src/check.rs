@@ -200,6 +200,31 @@ pub fn topics(
     Ok(topics)
 }
 
+/// Checks that no entry of [`topics`] has the id of another topic than its name, as after the topic was created again.
+pub fn ids_fit_names(
+    groups: &Groups,
+    access: &Access,
+    topics: &[v1::TopicPartitions],
+    field: &str,
+) -> Result<(), ApiError> {
+    let image = groups.context.metadata.image();
+    for named in topics.iter().filter(|named| !named.topic_id.is_empty()) {
+        let field = format!("{field}.topic_id");
+        let id = topic_id(&named.topic_id, &field)?;
+        let fits = match image.topic(&named.topic) {
+            Some(found) => found.id == id,
+            // A caller must not learn whether a hidden topic exists.
+            None => access.may(Operation::Describe, Resource::topic(&named.topic)),
+        };
+        if !fits {
+            let message =
+                format!("there is no topic {} with the id {id}; it may have been deleted", named.topic);
+            return Err(ApiError::new(ErrorCode::UnknownTopic, message).with_field(field));
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -136,6 +136,7 @@ pub async fn delete_offsets(
     caller
         .access
         .check_topics(Operation::Read, request.topics.iter().map(|one| &one.topic).filter(is_denied))?;
+    check::ids_fit_names(groups, &caller.access, &request.topics, "topics")?;
     let is_single = matches!(request.topics.as_slice(), [topic] if topic.partitions.len() == 1);
     // A topic without partitions stands for all of its partitions.
     let count = if is_single { 1 } else { check::MAX_PARTITIONS };

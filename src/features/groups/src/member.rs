@@ -255,6 +255,10 @@ pub async fn fetch_offsets(
     request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
     // A client that chooses its partitions can learn of a restored topic before its coordinator does.
     let may_read = caller.protocol == Protocol::Kafka || request.require_stable == Some(true);
+    // A reader learns of a new topic from its fetch. An error here would also stop its other partitions.
+    if !may_read && request.member_id.is_empty() {
+        check::ids_fit_names(groups, &caller.access, &request.topics, "topics")?;
+    }
     if may_read && is_any_restoring(groups, &request.topics) {
         return Err(OffsetsWait::Restore.refusal().into());
     }

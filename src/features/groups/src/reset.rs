@@ -53,6 +53,7 @@ pub async fn reset(
     for topic in &topics {
         caller.access.check(Operation::Read, Resource::topic(&topic.topic))?;
     }
+    check::ids_fit_names(groups, &caller.access, &topics, "topics")?;
     let is_single = matches!(topics.as_slice(), [topic] if topic.partitions.len() == 1);
     let kind = v1::GroupKind::try_from(request.kind)
         .map_err(|_| ApiError::invalid("kind", "1 consumer group, 2 queue"))?;

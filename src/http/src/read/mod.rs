@@ -10,7 +10,7 @@ use crate::body::in_background;
 use crate::error::HttpError;
 use crate::query::Query;
 use crate::schemas::Decoding;
-use crate::upstream::Upstream;
+use crate::upstream::{SentRecords, Upstream};
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use http::header::CONTENT_TYPE;
@@ -77,6 +77,8 @@ struct Reading {
     records_left: u64,
     heartbeat: Option<Duration>,
     observer: Option<Arc<dyn ObservedCall>>,
+    topic: String,
+    sent_records: Option<Arc<dyn SentRecords>>,
 }
 
 impl Reading {
@@ -87,11 +89,12 @@ impl Reading {
         let (topic, until_end) = (request.topic.clone(), request.until_end);
         let has_position = request.report_position;
         let observer = upstream.observer();
+        let sent_records = upstream.sent_records();
         let mut client = ConsumerServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
         let mut messages = client.tail(request).await?.into_inner();
         let start =
             if has_position { messages.message().await?.and_then(|first| first.position) } else { None };
-        let (output, mut text) = Output::begin(topic, format, start)?;
+        let (output, mut text) = Output::begin(topic.clone(), format, start)?;
         // A caller that follows gets the status at once.
         let first = if until_end && !has_position {
             Some(messages.next().await)
@@ -107,6 +110,8 @@ impl Reading {
             records_left: max_records,
             heartbeat,
             observer,
+            topic,
+            sent_records,
         };
         if let Some(first) = first {
             text += &reading.text_of(first.transpose()?.map(Ok)).await;
@@ -184,6 +189,9 @@ impl Reading {
         }
         undecoded.retain(|record| record.offset < next_offset);
         self.records_left -= records.len() as u64;
+        if let Some(sent) = &self.sent_records {
+            sent.count(&self.topic, &mut records.iter().map(|(record, _)| record));
+        }
         Ok(Matches {
             partition: message.partition,
             skipped: message.skipped,
