@@ -162,7 +162,11 @@ STAGES = [
         Cause(invalid_records, [*on_each_port("ThalwegWritesRefused"), "ThalwegSchemaValidationRefuses topic=orders"]),
         Cause(
             missing_topic,
-            ["ThalwegReadsRefused protocol=http", "ThalwegTopicMissing protocol=grpc", "ThalwegTopicMissing protocol=kafka"],
+            [
+                "ThalwegReadsRefused protocol=http",
+                "ThalwegTopicMissing protocol=grpc",
+                "ThalwegTopicMissing protocol=kafka",
+            ],
         ),
         Cause(missing_permission, on_each_port("ThalwegRequestsDenied")),
         Cause(many_connections, [f"ThalwegConnectionsRefused port={port}" for port in ("public", "kafka", "http")]),
