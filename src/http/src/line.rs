@@ -144,7 +144,7 @@ pub(crate) fn warning(lines: &[Line]) -> Option<String> {
 /// The line that has caused the refusal of a batch, among the lines that are not acknowledged. These errors
 /// have no record index.
 pub(crate) fn cause_of<'a>(error: &ApiError, mut lines: impl Iterator<Item = &'a Line>) -> Option<&'a Line> {
-    let is_refused_time = |time: i64| time < 0 || error.message.contains(&format!(" {time},"));
+    let is_refused_time = |time: i64| error.message.contains(&format!(" {time},"));
     match error.code {
         ErrorCode::MessageTooLarge => lines.max_by_key(|line| line.payload_bytes()),
         ErrorCode::InvalidTimestamp => {

@@ -179,6 +179,7 @@ async fn an_http_read_counts_only_the_records_that_it_sends() {
     ]);
     dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
     web.call("POST /topics/t/records?input=lines", &[], "a\nb\na\nb\nb").await;
+    web.call("HEAD /topics/t/records", &[], "").await;
     for (query, total) in [("max_records=1", 1), ("filter=value=a", 3), ("", 8)] {
         web.call(&format!("GET /topics/t/records?{query}"), &[], "").await;
         assert_eq!(sum_of(&get(&metrics), "thalweg_topic_records_out_total", &[("topic", "t")]), total);

@@ -84,7 +84,7 @@ impl Jobs {
 
     /// A worker that exports its spans, and runs a script for one job.
     fn work(&self, name: &str, script: &str) -> Cli {
-        let worker = self.dev.cli(&["queue", "work", name, name, "-n", "1", "--", "sh", "-c", script]);
+        let worker = self.dev.cli(&["queue", "work", name, name, "-n", "1"]).args(["--", "sh", "-c", script]);
         variables(&self.collector).iter().fold(worker, |worker, (name, value)| worker.env(name, value))
     }
 

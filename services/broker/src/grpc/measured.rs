@@ -8,7 +8,7 @@ use crate::access::Protocol;
 use crate::operations::Operations;
 use crate::operations::measure::{Measurement, Requests, worst_item};
 use futures_util::future::BoxFuture;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
@@ -137,7 +137,9 @@ impl WebFront for MeasuredFront {
         ));
         request.extensions_mut().insert(Arc::clone(&measurement));
         request.extensions_mut().insert::<Arc<dyn ObservedCall>>(measurement.clone());
-        request.extensions_mut().insert::<Arc<dyn SentRecords>>(self.clone());
+        if request.method() != Method::HEAD {
+            request.extensions_mut().insert::<Arc<dyn SentRecords>>(self.clone());
+        }
         let answering = Arc::clone(&self.front).answer(request, calls);
         Box::pin(async move {
             let response = answering.await;

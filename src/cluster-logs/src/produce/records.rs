@@ -57,18 +57,23 @@ pub fn check(records: &[v1::Record]) -> Result<(), ApiError> {
         ));
     }
     for (index, record) in records.iter().enumerate() {
+        let refusal = |code, field: &str, why: &str| {
+            ApiError { code, ..ApiError::of_record(index, why) }
+                .with_field(format!("records[{index}].{field}"))
+        };
         if record.timestamp_ms.is_some_and(|at| at < 0) {
-            return Err(ApiError::new(ErrorCode::InvalidTimestamp, "a timestamp cannot be negative")
-                .with_field(format!("records[{index}].timestamp_ms")));
+            return Err(refusal(
+                ErrorCode::InvalidTimestamp,
+                "timestamp_ms",
+                "a timestamp cannot be negative",
+            ));
         }
         if let Err(error) = message_id::requested(record.stored_headers()) {
-            return Err(ApiError::invalid(format!("records[{index}].headers"), error.to_string()));
+            return Err(refusal(ErrorCode::InvalidRequest, "headers", &error.to_string()));
         }
         if record.headers.iter().any(|header| header.stored_key().len() > MAX_HEADER_KEY_BYTES) {
-            return Err(ApiError::invalid(
-                format!("records[{index}].headers"),
-                format!("a header's key has at most {MAX_HEADER_KEY_BYTES} bytes"),
-            ));
+            let why = format!("a header's key has at most {MAX_HEADER_KEY_BYTES} bytes");
+            return Err(refusal(ErrorCode::InvalidRequest, "headers", &why));
         }
     }
     Ok(())

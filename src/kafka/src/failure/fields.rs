@@ -109,7 +109,8 @@ error_fields! {
     ListOffsetsResponse { topics { partitions { error_code } } }
     ListPartitionReassignmentsResponse { error_code + error_message }
     ListTransactionsResponse { error_code }
-    MetadataResponse { topics { error_code }, error_code }
+    // A topic has no message here, so its name stands for it.
+    MetadataResponse { topics { error_code + name }, error_code }
     OffsetCommitResponse { topics { partitions { error_code } } }
     OffsetDeleteResponse { error_code, topics { partitions { error_code } } }
     OffsetFetchResponse {

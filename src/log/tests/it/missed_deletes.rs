@@ -1,11 +1,11 @@
 //! A follower of a compacted log that was away while the leader removed tombstones.
 
 use crate::compacted::{clean, compact, keyed, keys_and_values, row};
-use crate::harness::{EPOCH, NOW, read_from};
+use crate::harness::{EPOCH, NOW, read_from, tp};
 use crate::transacted::Server;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId};
 use thalweg_log::{AppendError, LogConfig, ReadBound};
 
 const RETENTION_MS: i64 = 60_000;
@@ -19,10 +19,17 @@ fn write(server: &Server, value: Option<&str>) {
     server.log.append_as_leader(&batch, EPOCH, NOW).unwrap();
 }
 
+/// A replica with a topic id, under which the checkpoint stores when it has caught up.
+fn replica() -> Server {
+    let server = Server::new(LogConfig { delete_retention_ms: RETENTION_MS, ..compact() });
+    server.manager.get_or_create(&tp("t", 0), Some(TopicId([7; 16])), server.config.clone(), NOW).unwrap();
+    server
+}
+
 /// A leader, and a follower that has the value of a key whose tombstone only the leader has.
 fn replicas() -> (Server, Server) {
-    let config = LogConfig { delete_retention_ms: RETENTION_MS, ..compact() };
-    let (leader, follower) = (Server::new(config.clone()), Server::new(config));
+    let leader = replica();
+    let follower = replica();
     write(&leader, Some("old"));
     leader.replicate_to(&follower);
     follower.log.note_leaders_end(Offset(1), || NOW);
@@ -153,7 +160,7 @@ fn a_log_that_was_cut_has_not_caught_up() {
 #[test]
 fn a_first_copy_continues_after_a_restart_but_only_from_the_same_leader() {
     let (leader, _) = replicas();
-    let follower = Server::new(leader.config.clone());
+    let follower = replica();
     follow(&leader, &follower, NOW).unwrap();
     let follower = follower.restart(true);
     follower.log.begin_copying(EPOCH, NOW);

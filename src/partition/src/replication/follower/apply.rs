@@ -120,10 +120,13 @@ pub async fn repair(
             blocking::run(cut).await
         }
         Repair::StartOver(at, delivery) => {
-            tracing::warn!(
-                partition = %name, end = %before.log_end, leaders_start = %at,
-                "the leader has deleted records that this log needs; starting again at the leader's log start"
-            );
+            // A compacted log that may have missed a deletion starts again at 0, and has its own warning.
+            if at > Offset::ZERO {
+                tracing::warn!(
+                    partition = %name, end = %before.log_end, leaders_start = %at,
+                    "the leader has deleted records that this log needs; starting again at the leader's log start"
+                );
+            }
             let ids = deleted_ids::fetch(&leader, &partition, at).await;
             let ids = ids.map_err(|error| failed(&error, Failure::Later))?;
             let start_over = move || {

@@ -370,6 +370,8 @@ impl StreamState {
             }
         };
         self.change_state(key, State::Repairing);
+        // A repair can put the log further behind, which says nothing about the rate limit.
+        self.last_check = None;
         Some(repair)
     }
 
