@@ -321,27 +321,29 @@ async fn by_partition(
     options: &Options,
     records: Vec<Line>,
 ) -> Result<BTreeMap<Option<i32>, Vec<(usize, v1::Record)>>, HttpError> {
-    let (mut count, is_conditional) = (0, options.expected_offset.is_some());
-    if options.partition.is_none()
-        && (is_conditional
-            || records.iter().any(|line| line.record.key.is_none() && line.partition.is_some()))
-    {
-        count = partition_count(upstream, topic).await?;
-    }
+    let is_conditional = options.expected_offset.is_some();
+    let may_keep =
+        |line: &Line| line.partition.is_some() && (options.keeps_partitions || line.record.key.is_none());
+    // If some records have their partition here, those with keys need theirs too. Otherwise the records of one
+    // partition would be in two calls, and lose their order.
+    let chooses_here = options.partition.is_none() && (is_conditional || records.iter().any(may_keep));
+    let count = if chooses_here { partition_count(upstream, topic).await? } else { 0 };
     let mut sorted: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (index, Line { record, partition: named, needs_partition, number, .. }) in
         records.into_iter().enumerate()
     {
         let keeps =
             |named: &i32| options.keeps_partitions || (record.key.is_none() && (*named as usize) < count);
-        // A conditional write must name its partition.
         let chosen = match (&record.key, count as u32) {
-            (_, 1) if is_conditional => Some(0),
-            (Some(key), count @ 2..) if is_conditional => Some(partition_for_key(key, count).get()),
+            (_, 1) => Some(0),
+            (Some(key), count @ 2..) => Some(partition_for_key(key, count).get()),
             _ => None,
         };
-        let partition = options.partition.or(named.filter(keeps)).or(chosen);
-        if needs_partition && partition != named {
+        let given = options.partition.or(named.filter(keeps));
+        let partition = given.or(chosen);
+        // Without a condition, `chosen` depends on the other lines, so it must not decide about a refusal.
+        let certain = if is_conditional { partition } else { given };
+        if needs_partition && certain != named {
             let remedy = "use keep_partitions to write to that partition, input=json to ignore it, or input=values to store the line as it is";
             return Err(HttpError::invalid("its field partition would be ignored", remedy).in_line(number));
         }

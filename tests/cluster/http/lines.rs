@@ -2,6 +2,7 @@
 
 use super::{JSON_LINES, start};
 use serde_json::json;
+use thalweg_core::partitioner::partition_for_key;
 
 const EXPORT: &str =
     r#"{"partition":0,"offset":1,"timestamp":-1,"key":null,"value":"exported","headers":[],"topic":"old"}"#;
@@ -36,6 +37,23 @@ async fn a_line_means_the_same_beside_any_other() {
 
     let named = web.call("POST /topics/t/records?input=json", &[], format!("{EXPORT}\n{DOOR}")).await.json();
     assert!(named["warning"].to_string().contains("topic of line 2 is not stored"), "{named}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lines_with_and_without_keys_keep_their_order_in_a_partition() {
+    let (_dev, web) = start().await;
+    let key =
+        ["a", "b", "c", "d"].into_iter().find(|key| partition_for_key(key.as_bytes(), 2).get() == 0).unwrap();
+    let keyed = json!({"key": key, "value": "v"});
+    // Both the line and the request's id can choose the partition of a record without a key.
+    let id = format!("idempotency-key: {key}");
+    for (header, keyless) in [("a: b", json!({"value": "v", "partition": 0})), (&id, json!({"value": "v"}))] {
+        let body = format!("{keyed}\n{keyless}\n{keyed}");
+        let answer = web.call("POST /topics/t/records?input=json", &[header], body).await.json();
+        let places = answer["records"].as_array().unwrap();
+        assert!(places.iter().all(|place| place["partition"] == 0), "{answer}");
+        assert!(places.is_sorted_by_key(|place| place["offset"].as_i64()), "{answer}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

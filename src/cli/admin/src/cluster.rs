@@ -135,10 +135,12 @@ fn durability_text(warning: &proto::DurabilityWarning) -> String {
     format!("{} ({}{further}); {}", warning.message, warning.topics.join(", "), warning.remedy)
 }
 
-/// Warns a caller who gets an empty list of problems, whatever the brokers report.
+/// Warns a caller from whom the brokers hide their problems, or the warnings about some topics.
 async fn warn_of_hidden_problems(admin: &Admin) {
     if let Ok(false) = permissions::may(admin, Operation::Describe, Resource::CLUSTER).await {
         eprintln!("warning: you may not describe the cluster, so problems such as full disks are left out");
+    } else if let Ok(false) = permissions::may(admin, Operation::Describe, Resource::ALL_TOPICS).await {
+        eprintln!("note: warnings about topics that you may not describe are left out");
     }
 }
 
