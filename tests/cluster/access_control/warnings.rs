@@ -83,4 +83,5 @@ fn durability_warnings_cover_only_the_topics_that_the_caller_may_describe() {
     server.admin(&["acl", "add", "bob", "describe", "cluster"]);
     let text = warnings();
     assert!(text.contains("1 topic has") && text.contains("(bobs)"), "{text}");
+    assert!(text.contains("warnings about topics that you may not describe are left out"), "{text}");
 }
