@@ -91,7 +91,8 @@ const backlog: Check = ({ queue }, { waiting, locked, retrying, oldestAgeMs = 0 
   }
   if (waiting + locked + retrying === 0 || oldestAgeMs <= TOO_OLD_MS) return undefined;
   const state = `The oldest unfinished record is ${duration(oldestAgeMs)} old.`;
-  const next = waiting + locked === 0 ? "Find out why its deliveries fail." : "Add workers, or look for one that hangs.";
+  const next =
+    waiting + locked === 0 ? "Find out why its deliveries fail." : "Add workers, or look for one that hangs.";
   return { tone: "warning", state, next };
 };
 
