@@ -109,7 +109,9 @@ async fn traces_follow_jobs() {
 }
 
 async fn through_kafkas_port(jobs: &Jobs) {
-    let (first, second, worker) = (Sender(1), Sender(2), Sender(3));
+    let first = Sender(1);
+    let second = Sender(2);
+    let worker = Sender(3);
     jobs.create("kafka", &[]).await;
     let mut kafka = connect(&jobs.api).await;
     let mut batch = BatchBuilder::new(Compression::Zstd, 1 << 10);
@@ -150,7 +152,8 @@ async fn through_kafkas_port(jobs: &Jobs) {
 
 /// The libraries write like this. Only some of their records are sampled.
 async fn through_a_stream_after_a_long_wait(jobs: &Jobs) {
-    let (first, second) = (Sender(4), Sender(5));
+    let first = Sender(4);
+    let second = Sender(5);
     jobs.create("old", &[]).await;
     let record = |parent: String| v1::Record {
         headers: vec![v1::Header::new(b"traceparent", Some(parent.into()))],
