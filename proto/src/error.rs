@@ -30,6 +30,10 @@ pub const RETRIABLE_TRAILER: &str = "thalweg-retriable";
 /// The trailer that says whether a write may have happened: `true` or `false`. An error that is not retriable
 /// has it only after a partial write.
 pub const MAYBE_WRITTEN_TRAILER: &str = "thalweg-maybe-written";
+/// The trailer of `OFFSET_CONFLICT` with the offset that the partition's next record gets, in decimal.
+pub const END_OFFSET_TRAILER: &str = "thalweg-end-offset";
+/// The trailer of `OFFSET_CONFLICT` that says whether the same write may succeed later: `true` or `false`.
+pub const MAY_FIT_LATER_TRAILER: &str = "thalweg-may-fit-later";
 /// The header of an answer that names a part of the request that failed or had no effect. It can be repeated.
 pub const WARNING_HEADER: &str = "thalweg-warning";
 /// The header of a request that turns the error of any item into the status of the call: `true` or `false`.
@@ -245,6 +249,10 @@ impl ApiError {
         trailers.insert(RETRIABLE_TRAILER, text(is_retriable));
         if is_retriable || self.is_after_written() {
             trailers.insert(MAYBE_WRITTEN_TRAILER, text(self.maybe_written()));
+        }
+        if let Some(end) = self.end_offset() {
+            trailers.insert(END_OFFSET_TRAILER, end.get().into());
+            trailers.insert(MAY_FIT_LATER_TRAILER, text(self.may_fit_later()));
         }
         trailers
     }
@@ -589,6 +597,14 @@ mod tests {
         assert_eq!(trailers(ErrorCode::WriteInterrupted), "WRITE_INTERRUPTED true true");
         assert_eq!(trailers(ErrorCode::LeaderNotAvailable), "LEADER_NOT_AVAILABLE true false");
         assert_eq!(trailers(ErrorCode::MessageTooLarge), "MESSAGE_TOO_LARGE false -");
+    }
+
+    #[test]
+    fn plain_trailers_of_a_conflict_have_the_end_offset() {
+        let detail = Detail::End { offset: Offset(7), may_fit_later: true };
+        let status = ApiError::new(ErrorCode::OffsetConflict, "no").with_detail(detail).to_status();
+        assert_eq!(status.metadata().get(END_OFFSET_TRAILER).unwrap(), "7");
+        assert_eq!(status.metadata().get(MAY_FIT_LATER_TRAILER).unwrap(), "true");
     }
 
     #[test]

@@ -11,8 +11,9 @@
 // they apply, google.rpc.RetryInfo, google.rpc.BadRequest and thalweg.v1.NotLeader.
 //
 // A status also has plain trailers: `thalweg-error-code` (the reason), `thalweg-retriable` (true or false)
-// and `thalweg-maybe-written` (whether a write may have happened; absent means false). A response has a header
-// `thalweg-warning` for each field of the request that had no effect.
+// and `thalweg-maybe-written` (whether a write may have happened; absent means false). With OFFSET_CONFLICT, it has
+// `thalweg-end-offset` and `thalweg-may-fit-later`. A response has a header `thalweg-warning` for each field of the
+// request that had no effect.
 //
 // A call for a list of items, such as topics or partitions, returns an Error for each item that failed, and a
 // `thalweg-warning`. With the request header `thalweg-fail-on-any-error: true`, a unary call fails with a status
@@ -519,6 +520,9 @@ const (
 	Routing_ROUTING_ANY_BROKER Routing = 1
 	// Only the leader serves the call. Other brokers answer NOT_LEADER. For clients that hold metadata.
 	Routing_ROUTING_LEADER_ONLY Routing = 2
+	// The same as ROUTING_ANY_BROKER, but a broker below version 0.11 refuses the call with INVALID_REQUEST and does
+	// nothing. Use it for a write with options that such a broker would ignore.
+	Routing_ROUTING_ANY_RECENT_BROKER Routing = 3
 )
 
 // Enum value maps for Routing.
@@ -527,11 +531,13 @@ var (
 		0: "ROUTING_UNSPECIFIED",
 		1: "ROUTING_ANY_BROKER",
 		2: "ROUTING_LEADER_ONLY",
+		3: "ROUTING_ANY_RECENT_BROKER",
 	}
 	Routing_value = map[string]int32{
-		"ROUTING_UNSPECIFIED": 0,
-		"ROUTING_ANY_BROKER":  1,
-		"ROUTING_LEADER_ONLY": 2,
+		"ROUTING_UNSPECIFIED":       0,
+		"ROUTING_ANY_BROKER":        1,
+		"ROUTING_LEADER_ONLY":       2,
+		"ROUTING_ANY_RECENT_BROKER": 3,
 	}
 )
 
@@ -1288,11 +1294,12 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\rTimestampType\x12\x1e\n" +
 	"\x1aTIMESTAMP_TYPE_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aTIMESTAMP_TYPE_CREATE_TIME\x10\x01\x12\"\n" +
-	"\x1eTIMESTAMP_TYPE_LOG_APPEND_TIME\x10\x02*S\n" +
+	"\x1eTIMESTAMP_TYPE_LOG_APPEND_TIME\x10\x02*r\n" +
 	"\aRouting\x12\x17\n" +
 	"\x13ROUTING_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12ROUTING_ANY_BROKER\x10\x01\x12\x17\n" +
-	"\x13ROUTING_LEADER_ONLY\x10\x02*{\n" +
+	"\x13ROUTING_LEADER_ONLY\x10\x02\x12\x1d\n" +
+	"\x19ROUTING_ANY_RECENT_BROKER\x10\x03*{\n" +
 	"\x0eIsolationLevel\x12\x1f\n" +
 	"\x1bISOLATION_LEVEL_UNSPECIFIED\x10\x00\x12$\n" +
 	" ISOLATION_LEVEL_READ_UNCOMMITTED\x10\x01\x12\"\n" +

@@ -119,7 +119,7 @@ type ProduceRequest struct {
 	// Stores the records now, and appends them to the partition when they are due: see DelayService. The answer has
 	// their ids and no offsets. It comes when they are durable, also with ACKS_LEADER. Not allowed with ACKS_NONE. Any
 	// broker accepts the request. A producer counts the sequences of its delayed records apart from those of its other
-	// records in the partition. A broker below version 0.10 ignores the field: see `accepts_delays_and_conditions`.
+	// records in the partition. A broker below version 0.10 ignores the field: see ROUTING_ANY_RECENT_BROKER.
 	// Errors: DELAY_LIMIT_REACHED, INCOMPATIBLE_FEATURE_LEVEL.
 	Delay *Delay `protobuf:"bytes,12,opt,name=delay,proto3" json:"delay,omitempty"`
 	// Writes the records only if the partition has no record at this offset or after it, and does not end before it.
@@ -136,8 +136,11 @@ type ProduceRequest struct {
 	// of the other partitions stay written: a status then has `thalweg-maybe-written: true`. No effect with ACKS_NONE. The
 	// broker that you call must have version 0.11 or later; an older one only sets the errors of the results.
 	FailOnAnyError bool `protobuf:"varint,15,opt,name=fail_on_any_error,json=failOnAnyError,proto3" json:"fail_on_any_error,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Allows the broker to leave `positions` of the answer empty if they follow from its only result: the record with
+	// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
+	PositionsOptional bool `protobuf:"varint,16,opt,name=positions_optional,json=positionsOptional,proto3" json:"positions_optional,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -282,6 +285,13 @@ func (x *ProduceRequest) GetWriteId() string {
 func (x *ProduceRequest) GetFailOnAnyError() bool {
 	if x != nil {
 		return x.FailOnAnyError
+	}
+	return false
+}
+
+func (x *ProduceRequest) GetPositionsOptional() bool {
+	if x != nil {
+		return x.PositionsOptional
 	}
 	return false
 }
@@ -478,7 +488,7 @@ type ProduceResponse struct {
 	// One entry for each partition of the records. Exactly one if the request names a partition.
 	Results []*ProduceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// The position of each plain record, in the order of the request. Empty for a record_batch and for
-	// ACKS_NONE.
+	// ACKS_NONE. See also `positions_optional`.
 	Positions []*RecordPosition `protobuf:"bytes,2,rep,name=positions,proto3" json:"positions,omitempty"`
 	// With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
 	// stored. Without a producer, records that a header has delayed (`delay.header.enable`) have their ids here too.
@@ -1432,7 +1442,7 @@ var File_thalweg_v1_producer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/producer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\x9a\x05\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xc9\x05\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x121\n" +
@@ -1450,7 +1460,8 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x05delay\x18\f \x01(\v2\x11.thalweg.v1.DelayR\x05delay\x12,\n" +
 	"\x0fexpected_offset\x18\r \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x19\n" +
 	"\bwrite_id\x18\x0e \x01(\tR\awriteId\x12)\n" +
-	"\x11fail_on_any_error\x18\x0f \x01(\bR\x0efailOnAnyErrorB\t\n" +
+	"\x11fail_on_any_error\x18\x0f \x01(\bR\x0efailOnAnyError\x12-\n" +
+	"\x12positions_optional\x18\x10 \x01(\bR\x11positionsOptionalB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +

@@ -2189,6 +2189,19 @@ pub struct ScanResponse {
     /// The dead records of this queue whose copies are among `records`.
     #[prost(int64, repeated, tag = "11")]
     pub replaced_offsets: ::prost::alloc::vec::Vec<i64>,
+    /// The stored batches that have several records, in order. Empty if keys are wanted.
+    #[prost(message, repeated, tag = "12")]
+    pub batches: ::prost::alloc::vec::Vec<ScannedBatch>,
+}
+/// The offsets of a stored batch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScannedBatch {
+    /// The first offset.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The offset after the last one.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
 }
 /// Records with consecutive offsets, and with one key if keys are wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2244,7 +2257,7 @@ pub struct QueueCall {
     /// The step.
     #[prost(
         oneof = "queue_call::Step",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 40, 41, 42, 30"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 40, 41, 42, 30, 19"
     )]
     pub step: ::core::option::Option<queue_call::Step>,
 }
@@ -2292,6 +2305,10 @@ pub mod queue_call {
         /// Asks which records the queue still needs of the topic with this id (16 bytes).
         #[prost(bytes, tag = "30")]
         NeededOffsets(::prost::bytes::Bytes),
+        /// Asks what the request with this lock_id has just locked, so that the broker can read the records while the locks
+        /// are written. It is answered at once. Only the answer to `lock` allows a delivery.
+        #[prost(fixed64, tag = "19")]
+        PreviewLocks(u64),
     }
 }
 /// The owner of locks.
@@ -2328,6 +2345,9 @@ pub struct LockRecords {
     /// The duration of the locks, in milliseconds. Absent: the queue's setting.
     #[prost(uint32, optional, tag = "7")]
     pub lock_ms: ::core::option::Option<u32>,
+    /// Whether to lock the rest of the last record's stored batch too, beyond max_records and max_bytes.
+    #[prost(bool, tag = "8")]
+    pub whole_batches: bool,
 }
 /// Settlements.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2393,7 +2413,7 @@ pub struct QueueHeartbeat {
 /// The answer to a QueueCall. It has the fields of its step.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueReply {
-    /// To lock: the locked records, by partition.
+    /// To lock and preview_locks: the locked records, by partition.
     #[prost(message, repeated, tag = "1")]
     pub locked: ::prost::alloc::vec::Vec<LockedRecords>,
     /// To lock: the id of the locks.

@@ -1847,6 +1847,9 @@ pub enum Routing {
     AnyBroker = 1,
     /// Only the leader serves the call. Other brokers answer NOT_LEADER. For clients that hold metadata.
     LeaderOnly = 2,
+    /// The same as ROUTING_ANY_BROKER, but a broker below version 0.11 refuses the call with INVALID_REQUEST and does
+    /// nothing. Use it for a write with options that such a broker would ignore.
+    AnyRecentBroker = 3,
 }
 impl Routing {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1858,6 +1861,7 @@ impl Routing {
             Self::Unspecified => "ROUTING_UNSPECIFIED",
             Self::AnyBroker => "ROUTING_ANY_BROKER",
             Self::LeaderOnly => "ROUTING_LEADER_ONLY",
+            Self::AnyRecentBroker => "ROUTING_ANY_RECENT_BROKER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1866,6 +1870,7 @@ impl Routing {
             "ROUTING_UNSPECIFIED" => Some(Self::Unspecified),
             "ROUTING_ANY_BROKER" => Some(Self::AnyBroker),
             "ROUTING_LEADER_ONLY" => Some(Self::LeaderOnly),
+            "ROUTING_ANY_RECENT_BROKER" => Some(Self::AnyRecentBroker),
             _ => None,
         }
     }
@@ -2297,7 +2302,7 @@ pub struct ProduceRequest {
     /// Stores the records now, and appends them to the partition when they are due: see DelayService. The answer has
     /// their ids and no offsets. It comes when they are durable, also with ACKS_LEADER. Not allowed with ACKS_NONE. Any
     /// broker accepts the request. A producer counts the sequences of its delayed records apart from those of its other
-    /// records in the partition. A broker below version 0.10 ignores the field: see `accepts_delays_and_conditions`.
+    /// records in the partition. A broker below version 0.10 ignores the field: see ROUTING_ANY_RECENT_BROKER.
     /// Errors: DELAY_LIMIT_REACHED, INCOMPATIBLE_FEATURE_LEVEL.
     #[prost(message, optional, tag = "12")]
     pub delay: ::core::option::Option<Delay>,
@@ -2318,6 +2323,10 @@ pub struct ProduceRequest {
     /// broker that you call must have version 0.11 or later; an older one only sets the errors of the results.
     #[prost(bool, tag = "15")]
     pub fail_on_any_error: bool,
+    /// Allows the broker to leave `positions` of the answer empty if they follow from its only result: the record with
+    /// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
+    #[prost(bool, tag = "16")]
+    pub positions_optional: bool,
     /// The records to write.
     #[prost(oneof = "produce_request::Payload", tags = "3, 4")]
     pub payload: ::core::option::Option<produce_request::Payload>,
@@ -2386,7 +2395,7 @@ pub struct ProduceResponse {
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<ProduceResult>,
     /// The position of each plain record, in the order of the request. Empty for a record_batch and for
-    /// ACKS_NONE.
+    /// ACKS_NONE. See also `positions_optional`.
     #[prost(message, repeated, tag = "2")]
     pub positions: ::prost::alloc::vec::Vec<RecordPosition>,
     /// With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not

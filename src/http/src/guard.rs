@@ -150,7 +150,8 @@ impl Caller {
             }
             Caller::AllowedPage(origin) => {
                 let exposed = "retry-after, grpc-status, grpc-message, grpc-status-details-bin, thalweg-warning, \
-                    thalweg-error-code, thalweg-retriable, thalweg-maybe-written";
+                    thalweg-error-code, thalweg-retriable, thalweg-maybe-written, \
+                    thalweg-end-offset, thalweg-may-fit-later";
                 headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
                 headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
                 // `sendBeacon` needs it. The cookie does not count for this caller.

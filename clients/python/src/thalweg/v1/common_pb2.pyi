@@ -102,6 +102,7 @@ class Routing(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ROUTING_UNSPECIFIED: _ClassVar[Routing]
     ROUTING_ANY_BROKER: _ClassVar[Routing]
     ROUTING_LEADER_ONLY: _ClassVar[Routing]
+    ROUTING_ANY_RECENT_BROKER: _ClassVar[Routing]
 
 class IsolationLevel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -193,6 +194,7 @@ TIMESTAMP_TYPE_LOG_APPEND_TIME: TimestampType
 ROUTING_UNSPECIFIED: Routing
 ROUTING_ANY_BROKER: Routing
 ROUTING_LEADER_ONLY: Routing
+ROUTING_ANY_RECENT_BROKER: Routing
 ISOLATION_LEVEL_UNSPECIFIED: IsolationLevel
 ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel
 ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel
