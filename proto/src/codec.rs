@@ -6,7 +6,7 @@
 //! Before a message is decoded, its repeated fields are counted; see [`scan`].
 
 use crate::scan;
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use std::marker::PhantomData;
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec as TonicCodec, DecodeBuf, Decoder as TonicDecoder};
@@ -70,8 +70,46 @@ where
     }
 }
 
+/// Like [`Codec`], but leaves the received messages encoded.
+#[derive(Debug)]
+pub struct Undecoded<T>(PhantomData<T>);
+
+impl<T> Default for Undecoded<T> {
+    fn default() -> Self {
+        Undecoded(PhantomData)
+    }
+}
+
+impl<T: prost::Message + Send + 'static> TonicCodec for Undecoded<T> {
+    type Encode = T;
+    type Decode = Bytes;
+    type Encoder = ProstEncoder<T>;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(settings())
+    }
+
+    fn decoder(&mut self) -> Self {
+        Undecoded::default()
+    }
+}
+
+impl<T> TonicDecoder for Undecoded<T> {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(bytes.copy_to_bytes(bytes.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        settings()
+    }
+}
+
 /// Decodes one message. A malformed message has the status `INTERNAL`, as gRPC specifies.
-pub(crate) fn decode<U: prost::Message + Default + 'static>(bytes: &mut DecodeBuf<'_>) -> Result<U, Status> {
+pub fn decode<U: prost::Message + Default + 'static>(bytes: impl Buf) -> Result<U, Status> {
     // The transport collects a message in one buffer before it is decoded.
     debug_assert_eq!(bytes.chunk().len(), bytes.remaining());
     scan::check::<U>(bytes.chunk())?;

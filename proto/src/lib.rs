@@ -11,6 +11,7 @@ pub mod features;
 mod header;
 pub mod item_errors;
 mod lag;
+pub mod plain;
 mod queue;
 mod reply;
 pub mod scan;

@@ -38,6 +38,7 @@ pub mod transaction;
 
 pub use cluster::ClusterLogs;
 pub use context::BrokerContext;
+pub use forward::one_pass::Converted;
 pub use forward::relay;
 pub use local::LocalBroker;
 pub use logs::Logs;

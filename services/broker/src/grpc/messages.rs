@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use thalweg_proto::scan;
+use thalweg_proto::codec;
 use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::framing::PREFIX_BYTES;
 use tonic::body::Body;
@@ -178,18 +178,12 @@ impl<T: Message + Default + 'static> Stream for Messages<T> {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let bytes = ready!(self.poll_bytes(context));
-        let message = bytes.map(|bytes| bytes.and_then(decode::<T>));
+        let message = bytes.map(|bytes| bytes.and_then(codec::decode::<T>));
         if !matches!(message, Some(Ok(_))) {
             self.end();
         }
         Poll::Ready(message)
     }
-}
-
-/// Decodes a message, after a check of the number of repeated elements.
-fn decode<T: Message + Default + 'static>(bytes: Bytes) -> Result<T, Status> {
-    scan::check::<T>(&bytes)?;
-    T::decode(bytes).map_err(|error| Status::internal(error.to_string()))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod method_override;
 mod methods;
 mod paced_body;
 mod ports;
+mod produce;
 mod produce_stream;
 mod queue_log;
 mod receive_budget;

@@ -3,6 +3,7 @@
 use super::authenticated::Authenticated;
 use super::delay_shard::DelayShard;
 use super::measured::MeasuredFront;
+use super::produce::Produce;
 use super::queue_log::QueueLog;
 use super::receive_budget::ReceiveBudget;
 use super::too_large::TooLarge;
@@ -164,6 +165,7 @@ fn on_both_ports(
     let transactions =
         TransactionServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let admins = AdminServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let producers = Produce::new(producers, handler.clone(), max_request_bytes);
     let producers = ReceiveBudget::new(producers, Arc::clone(budget));
     let writes = produce_stream::wrap(producers, handler.clone(), Arc::clone(budget), max_request_bytes);
     let consumers = ReceiveBudget::new(consumers, Arc::clone(budget));

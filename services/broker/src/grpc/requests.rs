@@ -22,6 +22,10 @@ pub fn all_normalized<T: 'static>(
 pub fn prepare_write(request: &mut v1::ProduceRequest, on_failed: OnFailedItem) {
     request.fail_on_any_error |= on_failed == OnFailedItem::Fail;
     topic_ids::normalize(request);
+    if request.routing() == v1::Routing::AnyRecentBroker {
+        // This broker is recent. The value must not reach an older leader.
+        request.set_routing(v1::Routing::AnyBroker);
+    }
 }
 
 /// Applies [`prepare_write`] to each write of a stream.

@@ -3,13 +3,11 @@
 use super::failed_items::OnFailedItem;
 use super::ignored;
 use super::measured::note_item_errors;
-use super::requests::{all_normalized, normalized, prepare_write, prepared_writes};
+use super::requests::{all_normalized, normalized, prepared_writes};
 use super::{Handler, address, deadline};
 use crate::operations::Answer;
-use opentelemetry::trace::FutureExt;
 use std::sync::Arc;
 use thalweg_cluster_logs::stream::MessageStream;
-use thalweg_cluster_logs::trace;
 use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_server::AccessService;
 use thalweg_proto::v1::admin_service_server::AdminService;
@@ -51,7 +49,7 @@ macro_rules! service {
 }
 
 /// The response with an answer. The server keeps the answer's charge until the body is sent.
-fn respond<T: 'static>(answer: Answer<T>, warnings: ignored::Warnings) -> Response<T> {
+pub(super) fn respond<T: 'static>(answer: Answer<T>, warnings: ignored::Warnings) -> Response<T> {
     let mut response = Response::new(answer.message);
     if let Some(charge) = answer.charge {
         response.extensions_mut().insert(Arc::new(charge));
@@ -182,20 +180,9 @@ service!(impl ProducerService {
 
     async fn produce(
         &self,
-        mut request: Request<v1::ProduceRequest>,
+        request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
-        let caller = self.caller_of(&request)?;
-        let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
-        prepare_write(request.get_mut(), on_failed);
-        let mut warnings = ignored::produce(request.get_ref());
-        let context = trace::of_call(self.operations.tracing(), request.metadata().as_ref(), request.get_ref());
-        let answer = self.operations.produce(&caller, request.into_inner());
-        let answer = match context {
-            Some(context) => answer.with_context(context).await?,
-            None => answer.await?,
-        };
-        warnings.extend(OnFailedItem::Warn.check(&answer.message)?);
-        Ok(respond(answer, warnings))
+        self.write(request, None).await
     }
 
     type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;

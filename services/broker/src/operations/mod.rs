@@ -31,11 +31,12 @@ use crate::access::{
 use crate::controller::ControllerLink;
 use crate::features::Features;
 use crate::health::warnings::SecurityWarnings;
+use bytes::Bytes;
 use measure::Requests;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
-use thalweg_cluster_logs::{ClusterLogs, LocalBroker};
+use thalweg_cluster_logs::{ClusterLogs, Converted, LocalBroker};
 use thalweg_core::Timestamp;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::Endpoint;
@@ -150,6 +151,11 @@ impl Operations {
     /// How this broker traces calls.
     pub fn tracing(&self) -> &Tracing {
         self.local.engine.replicas.tracing()
+    }
+
+    /// See [`ClusterLogs::convert_to_batch`]. It writes nothing, and so needs no right.
+    pub fn convert_to_batch(&self, message: Bytes) -> Option<(v1::ProduceRequest, Converted)> {
+        self.logs.convert_to_batch(message)
     }
 
     /// Exchanges a password for a token. The caller needs no credential.

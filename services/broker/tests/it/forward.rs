@@ -608,3 +608,17 @@ async fn many_commands_at_once_are_all_applied() {
     }
     assert!(seen.iter().all(|records| *records > 0));
 }
+
+#[tokio::test]
+async fn a_forwarded_write_of_several_batches_has_its_positions_although_they_are_optional() {
+    let brokers = Brokers::start(3).await;
+    brokers.topic("t", THREE).await;
+    let optional = |request| v1::ProduceRequest { positions_optional: true, ..request };
+
+    let in_pieces = produce_records("t", Some(1), vec![record(None, &"x".repeat(700_000)); 2]);
+    let answer = brokers.produce(0, optional(in_pieces)).await.unwrap();
+    assert_eq!(Vec::from_iter(answer.positions.iter().map(|one| one.offset)), [0, 1]);
+
+    let answer = brokers.produce(0, optional(produce_records("t", None, keyed(30)))).await.unwrap();
+    assert_eq!((answer.results.len(), answer.positions.len()), (3, 30));
+}

@@ -260,3 +260,24 @@ async fn writes_wait_while_too_many_bytes_are_not_synced() {
     cluster.storage.open_gate();
     assert_eq!(cluster.produce(large()).await.unwrap().results[0].base_offset, 1);
 }
+
+#[tokio::test]
+async fn optional_positions_are_left_out_only_if_they_follow_from_the_result() {
+    let cluster = Cluster::start().await;
+    cluster.topic("t", 1, &[("max.message.bytes", "2000")]).await;
+    let write = async |records| {
+        let mut request = produce_records("t", Some(0), records);
+        request.positions_optional = true;
+        request.set_routing(v1::Routing::AnyRecentBroker);
+        let answer = cluster.produce(request).await.unwrap();
+        (answer.results[0].base_offset, Vec::from_iter(answer.positions.iter().map(|one| one.offset)))
+    };
+    assert_eq!(write(vec![record(None, "a"); 2]).await, (0, vec![]));
+
+    let several_batches = vec![record(None, &"x".repeat(1_500)); 2];
+    assert_eq!(write(several_batches).await, (2, vec![2, 3]));
+    let headers = vec![v1::Header::new(b"thalweg-message-id", Some("id".into()))];
+    let repeats = vec![v1::Record { headers, ..record(None, "b") }; 2];
+    assert_eq!(write(repeats).await, (4, vec![4, 4]));
+    assert_eq!(cluster.values("t", 0).await.len(), 5);
+}

@@ -1,5 +1,6 @@
 //! Forwards the plain records of an idempotent producer to the leader of their partition.
 
+use super::one_pass::Converted;
 use crate::ClusterLogs;
 use crate::produce::records::{self, Target};
 use crate::produce::request::ProduceOptions;
@@ -19,12 +20,11 @@ pub fn is_idempotent(request: &v1::ProduceRequest) -> bool {
     }
 }
 
-/// Encodes the records of an idempotent request, and returns their number. `None` for other requests, which
-/// stay as they are.
+/// Encodes the records of an idempotent request. `None` for other requests, which stay as they are.
 ///
 /// A leader of an older version ignores the field `producer`, and would write a repeated request twice. It
 /// understands a batch, which contains the same values.
-pub fn encode(logs: &ClusterLogs, request: &mut v1::ProduceRequest) -> Result<Option<u32>, ApiError> {
+pub fn encode(logs: &ClusterLogs, request: &mut v1::ProduceRequest) -> Result<Option<Converted>, ApiError> {
     let (Some(_), Some(partition), Some(Payload::Records(set))) =
         (request.producer, request.partition, &request.payload)
     else {
@@ -36,22 +36,8 @@ pub fn encode(logs: &ClusterLogs, request: &mut v1::ProduceRequest) -> Result<Op
     let codec =
         topic_settings(&logs.local.engine.metadata, &request.topic).and_then(|settings| settings.compression);
     let encoded = records::encode(&set.records, target, &options, codec, logs.local.engine.clock.now());
-    let count = encoded.places.len() as u32;
+    let converted = Converted::with_positions(encoded.places.len() as u32);
     request.payload = encoded.groups.into_iter().next().map(|group| Payload::RecordBatch(group.batch));
     request.producer = None;
-    Ok(Some(count))
-}
-
-/// Adds the position of each record to the answer for their batch.
-pub fn add_positions(answer: &mut v1::ProduceResponse, count: u32) {
-    // With acks=none the answer has no offsets.
-    if let Some(result) = answer.results.first().filter(|result| result.base_offset >= 0) {
-        let position = |at| v1::RecordPosition {
-            partition: result.partition,
-            offset: result.base_offset + i64::from(at),
-            repeat: false,
-        };
-        answer.positions = (0..count).map(position).collect();
-        records::mark_repeats(&mut answer.positions, &result.repeats);
-    }
+    Ok(Some(converted))
 }

@@ -21,6 +21,7 @@ mod idempotent;
 mod leader_stream;
 mod local_stream;
 pub mod offsets;
+pub mod one_pass;
 mod pieces;
 pub mod produce;
 pub mod produce_stream;

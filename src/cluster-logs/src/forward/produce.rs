@@ -141,7 +141,9 @@ pub async fn send(
     }
     let partition = request.partition.unwrap_or(-1);
     request.routing = v1::Routing::LeaderOnly as i32;
-    let encoded = idempotent::encode(logs, &mut request)?;
+    // The answer may be merged with those of other pieces and partitions, which needs its positions.
+    request.positions_optional = false;
+    let converted = idempotent::encode(logs, &mut request)?;
     let call = LeaderCall {
         topic: &request.topic,
         topic_id: &request.topic_id,
@@ -153,12 +155,10 @@ pub async fn send(
     let mut result =
         logs.local.at_leader(call, |leader| send_once(logs, leader, request.clone(), until).boxed()).await;
     // The client has sent plain records, and expects a response about those.
-    match (&mut result, encoded) {
-        (Ok(answer), Some(count)) => idempotent::add_positions(answer, count),
-        (Err(error), Some(_)) if error.field.as_deref() == Some("record_batch") => {
-            error.field = Some("records".to_owned())
-        }
-        _ => {}
+    match (&mut result, converted) {
+        (Ok(answer), Some(converted)) => converted.adapt_answer(answer),
+        (Err(error), Some(converted)) => converted.adapt_error(error),
+        (_, None) => {}
     }
     result
 }

@@ -78,7 +78,7 @@ pub fn check_routing(number: i32) -> Result<(), ApiError> {
         Ok(_) => Ok(()),
         Err(_) => Err(ApiError::invalid(
             "routing",
-            format!("{number} is not a valid routing: 1 any broker, 2 leader only"),
+            format!("{number} is not a valid routing: 1 any broker, 2 leader only, 3 any recent broker"),
         )),
     }
 }
