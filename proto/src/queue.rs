@@ -1,6 +1,7 @@
 //! Converts between the messages about queues and the types of `thalweg_core::queue`.
 
 use crate::internal::v1 as internal;
+use crate::internal::v1::queue_call::Step;
 use crate::internal::v1::scan_request::From as ScanStart;
 use crate::v1;
 use std::time::Duration;
@@ -12,6 +13,13 @@ impl internal::QueuedPartition {
     /// A partition of the topic with this name.
     pub fn new(topic: &TopicName, at: TopicIdPartition) -> Self {
         Self { topic: topic.to_string(), topic_id: at.topic.0.to_vec().into(), partition: at.partition.get() }
+    }
+}
+
+impl internal::QueueCall {
+    /// Whether the call changes nothing, and is answered without waiting for the shard's log.
+    pub fn is_read(&self) -> bool {
+        matches!(self.step, Some(Step::Describe(_) | Step::ListDead(_) | Step::PreviewLocks(_)))
     }
 }
 
@@ -58,6 +66,7 @@ impl From<internal::ScanResponse> for ScanResult {
             is_at_end: answer.is_at_end,
             lost_records: answer.lost_records,
             replaced: answer.replaced_offsets,
+            batches: answer.batches.iter().map(|batch| batch.offset..batch.end_offset).collect(),
         }
     }
 }

@@ -228,10 +228,7 @@ impl ShardCall {
             | ShardCall::DescribeOffsets(_)
             | ShardCall::DeleteGroup(_)
             | ShardCall::DeleteOffsets(_) => true,
-            ShardCall::Queue { request, .. } => {
-                use internal::queue_call::Step;
-                !matches!(request.step, Some(Step::Describe(_) | Step::ListDead(_)))
-            }
+            ShardCall::Queue { request, .. } => !request.is_read(),
             ShardCall::ListGroups(_)
             | ShardCall::ListOffsetTransactions
             | ShardCall::QueueResult(..)

@@ -110,6 +110,9 @@ pub const HELD_RETENTION_LEVEL: u16 = 19;
 /// The first feature level at which ConfigureQueue can add topics to a queue.
 pub const QUEUE_TOPICS_LEVEL: u16 = 19;
 
+/// The first feature level at which all coordinators can tell a broker of locks that are not durable yet.
+pub const LOCK_PREVIEW_LEVEL: u16 = 19;
+
 /// The first feature level at which validation has subject name strategies, and can check JSON Schema's formats.
 pub const SUBJECT_STRATEGIES_LEVEL: u16 = 19;
 

@@ -21,6 +21,8 @@ pub struct LockRequest {
     pub max_bytes: i64,
     /// The duration of the locks. `None`: that of the settings.
     pub duration: Option<Duration>,
+    /// Whether to lock the rest of the last record's stored batch too, beyond `max_records` and `max_bytes`.
+    pub whole_batches: bool,
 }
 
 /// Locked records with consecutive offsets.
@@ -170,15 +172,21 @@ impl Partition {
         let duration = request.duration.unwrap_or(step.settings.lock);
         let timeout_at = step.settings.job_timeout.map(|timeout| step.now.steady + timeout);
         let state = State::locked(request.holder, mode, duration, timeout_at, step.now.steady);
-        let most = if mode == DeliveryMode::Any { request.max_records } else { 1 };
-        let mut left = most.min(step.settings.max_locks - self.runs.counts().locked);
-        while left > 0
-            && request.max_bytes > 0
-            && let Some((first, run)) = self.runs.offered(mode)
-        {
+        let mut room = step.settings.max_locks - self.runs.counts().locked;
+        if mode != DeliveryMode::Any {
+            room = room.min(1);
+        }
+        while let Some((first, run)) = self.runs.offered(mode) {
             let size = i64::from(run.record_bytes.max(1));
-            let fitting = if run.key.is_some() { 1 } else { (request.max_bytes + size - 1) / size };
-            let count = (run.end - first).min(left).min(fitting);
+            let mut wanted = request.max_records.min((request.max_bytes + size - 1) / size);
+            if request.whole_batches && ranges.last().is_some_and(|last| last.offsets.end == first) {
+                wanted = wanted.max(self.progress.batches.rest_from(first));
+            }
+            let offered = if run.key.is_some() { 1 } else { run.end - first };
+            let count = offered.min(wanted).min(room);
+            if count <= 0 {
+                break;
+            }
             let (end, deliveries, bytes) =
                 (first + count, run.deliveries.saturating_add(1), (count * size).unsigned_abs());
             self.replace(first..end, step, |mut run, step| {
@@ -194,8 +202,9 @@ impl Partition {
                 })
             });
             self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = cursor.delivered_end.max(end));
-            (left, request.max_records, request.max_bytes) =
-                (left - count, request.max_records - count, request.max_bytes - count * size);
+            room -= count;
+            request.max_records -= count;
+            request.max_bytes -= count * size;
             match ranges.last_mut().filter(|last| last.offsets.end == first && last.deliveries == deliveries)
             {
                 Some(last) => (last.offsets.end, last.bytes) = (end, last.bytes + bytes),

@@ -12,6 +12,7 @@
 //! A queue reads no records. It gives [`Order`]s to scan a log and to copy dead letters, and gets their results. It
 //! keeps only the records that have not ended, so a record that is stuck holds up nothing.
 
+mod batches;
 mod dead;
 mod locks;
 mod marks;

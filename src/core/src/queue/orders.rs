@@ -1,6 +1,7 @@
 //! The work that a queue gives to the leaders of its partitions, and its results: scans of the log, and copies of
 //! dead records.
 
+use super::batches::StoredBatches;
 use super::dead::Place;
 use super::marks::Mark;
 use super::partition::{DeadRange, Event, Partition, Step};
@@ -101,6 +102,8 @@ pub struct ScanResult {
     pub lost_records: i64,
     /// The offsets of the dead records whose redriven copies the scan has found.
     pub replaced: Vec<i64>,
+    /// The offsets of the stored batches that have several records, in order.
+    pub batches: Vec<Range<i64>>,
 }
 
 impl ScanResult {
@@ -161,6 +164,8 @@ pub(super) struct Progress {
     pub(super) has_last_scan_worked: bool,
     scan_problem: Option<String>,
     pub(super) copy_problem: Option<String>,
+    /// The stored batches of the scanned records that were never delivered.
+    pub(super) batches: StoredBatches,
 }
 
 impl Progress {
@@ -382,6 +387,8 @@ impl Partition {
                 self.add(offsets.start, run, step);
             }
         }
+        self.progress.batches.forget_below(cursor.delivered_end.max(result.log_start));
+        self.progress.batches.extend(result.batches);
         (cursor.next, cursor.epoch) = (result.next, result.epoch);
         (self.cursor, self.progress.is_at_end) = (Some(cursor), result.is_at_end);
         self.begin_marks(result.log_start, step);

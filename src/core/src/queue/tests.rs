@@ -1,5 +1,6 @@
 //! Tests of the rules of queues. The numbers are those of Kafka's bugs that the tests rule out.
 
+mod batches;
 mod held_retention;
 mod letters;
 mod outcomes;
@@ -46,6 +47,10 @@ struct World {
     /// The key of each record of the partition.
     records: BTreeMap<i64, Option<u32>>,
     log: Range<i64>,
+    /// The offsets of its batches that have several records.
+    batches: Vec<Range<i64>>,
+    /// Whether workers ask for whole batches.
+    whole_batches: bool,
     stored: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     waiting_scan: Option<ScanOrder>,
     copies: Vec<CopyOrder>,
@@ -65,6 +70,8 @@ impl World {
             now,
             records,
             log: 0..0,
+            batches: Vec::new(),
+            whole_batches: false,
             stored,
             waiting_scan: None,
             copies,
@@ -111,6 +118,12 @@ impl World {
             epoch: None,
             log_start,
             is_at_end: next == end,
+            batches: self
+                .batches
+                .iter()
+                .filter(|batch| from < batch.end && batch.start < next)
+                .cloned()
+                .collect(),
             ..ScanResult::default()
         }
     }
@@ -175,6 +188,7 @@ impl World {
             max_records,
             max_bytes: i64::MAX / 2,
             duration: None,
+            whole_batches: self.whole_batches,
         };
         let ranges = self.queue.lock(request, |_| true, self.now).into_iter().flat_map(|grant| grant.ranges);
         let records =

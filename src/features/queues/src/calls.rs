@@ -173,5 +173,6 @@ fn lock_request(request: &v1::ReceiveRequest) -> Result<LockRecords, ApiError> {
         max_bytes,
         max_wait_ms,
         lock_ms: request.lock_ms,
+        whole_batches: false,
     })
 }

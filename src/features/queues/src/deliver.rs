@@ -1,33 +1,34 @@
 //! Gets locks from the coordinator, and reads their records.
 
 use crate::Queues;
-use crate::read::{Format, PartitionRecords, offsets_of, read};
+use crate::locked::{LockedRead, read_locked};
+use crate::read::{Format, PartitionRecords};
 use crate::trace::mark_delivery;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
-use std::ops::Range;
+use futures_util::future::try_join;
+use futures_util::{FutureExt, TryFutureExt};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::api::millis;
 use thalweg_cluster_logs::caller::{COORDINATOR_WAIT, Caller};
 use thalweg_core::group::GroupId;
-use thalweg_core::{ErrorCode, Offset, Retriable};
+use thalweg_core::metadata::features::LOCK_PREVIEW_LEVEL;
+use thalweg_core::{ErrorCode, Retriable};
 use thalweg_partition::errors::shutting_down;
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
-use thalweg_proto::internal::v1::{
-    LeaveQueue, LockRecords, LockedRecords, QueueReply, SettleRecords, Undelivered,
-};
+use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, LockedRecords, QueueReply};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 use tokio::time::Instant;
 
 /// The pause after a failed attempt to get records.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// The timeout for reading locked records. It is also at most half of the lock duration.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many partitions of one delivery are read at the same time.
-const PARTITIONS_AT_ONCE: usize = 16;
+/// A request for at least this many records reads them while their locks are written. For fewer, the additional call
+/// to the coordinator costs more time than it saves.
+const MIN_RECORDS_TO_READ_EARLY: u32 = 100;
+/// The timeout of that call. A delivery waits for its answer.
+const PREVIEW_TIMEOUT: Duration = Duration::from_millis(50);
 /// A call that finds only deleted records continues for at least this long.
 const MIN_SEARCH: Duration = Duration::from_secs(1);
 /// The timeout of a call to the coordinator that runs in the background.
@@ -74,7 +75,7 @@ impl Delivered {
         let with_ranges = |read: PartitionRecords| {
             let locked =
                 LockedRecords { partition: Some(read.partition), ranges: read.found, log_version: 0 };
-            (locked, read.batches.freeze())
+            (locked, read.batches)
         };
         self.partitions.drain(..).map(with_ranges).collect()
     }
@@ -154,12 +155,16 @@ pub async fn deliver(
         let abandon = LeaveQueue { locks: Some(Locks::Abandoned(lock_id)), ..Default::default() };
         let abandon_on_drop = LeaveGuard::new(queues, group, abandon);
         let step = Step::Lock(LockRecords { lock_id, max_wait_ms, ..wanted.clone() });
+        let locking =
+            queues.coordinators.queue_step(caller, group, step).map_ok(|reply| (reply, Instant::now()));
+        // The request for locks is polled first, so the preview follows it to the coordinator.
+        let reading = read_early(queues, caller, group, lock_id, &wanted, format);
         let locked = tokio::select! {
             biased;
-            locked = queues.coordinators.queue_step(caller, group, step) => locked,
+            locked = try_join(locking, reading.map(Ok)) => locked,
             () = context.shutdown.triggered() => Err(shutting_down()),
         };
-        let (reply, _charge) = match locked {
+        let (((reply, _charge), locked_at), early) = match locked {
             Ok(locked) => locked,
             Err(error) => {
                 // After other errors, the coordinator may have locked records.
@@ -177,7 +182,11 @@ pub async fn deliver(
             abandon_on_drop.dismiss();
             return Err(error);
         }
-        let result = read_locked(queues, group, reply, format, wanted.max_bytes as usize).await;
+        let read = match early {
+            Some((preview, read)) if preview == reply => read,
+            _ => read_locked(queues, &reply, format, wanted.max_bytes as usize).await,
+        };
+        let result = finish(queues, group, reply, read, locked_at, format).await;
         abandon_on_drop.dismiss();
         let is_final = match &result {
             Ok(delivered) if is_nothing_locked || !delivered.partitions.is_empty() => true,
@@ -197,35 +206,41 @@ fn new_lock_id() -> u64 {
     rand::random::<u64>().max(1 << 16) & !0xffff
 }
 
-/// Reads locked records, and gives back those that are not in the result. The first error of a partition is
-/// returned only if no record was read.
-async fn read_locked(
+/// Reads the records of a large request while the coordinator writes their locks. Returns the reply that the
+/// request is expected to get, and its records. `None` if the coordinator has not locked any yet.
+async fn read_early(
+    queues: &Queues,
+    caller: &Caller,
+    group: &GroupId,
+    lock_id: u64,
+    wanted: &LockRecords,
+    format: Format,
+) -> Option<(QueueReply, LockedRead)> {
+    if wanted.max_records < MIN_RECORDS_TO_READ_EARLY
+        || queues.context.metadata.image().feature_level() < LOCK_PREVIEW_LEVEL
+    {
+        return None;
+    }
+    let asking = queues.coordinators.queue_step(caller, group, Step::PreviewLocks(lock_id));
+    let (preview, _) = tokio::time::timeout(PREVIEW_TIMEOUT, asking).await.ok()?.ok()?;
+    if preview.locked.is_empty() {
+        return None;
+    }
+    let read = read_locked(queues, &preview, format, wanted.max_bytes as usize).await;
+    Some((preview, read))
+}
+
+/// Makes a delivery of the records that were read, and gives back the other locked ones. The locks have become
+/// durable at `locked_at`. The first error of a partition is returned only if no record was read.
+async fn finish(
     queues: &Arc<Queues>,
     group: &GroupId,
     mut reply: QueueReply,
+    read: LockedRead,
+    locked_at: Instant,
     format: Format,
-    max_bytes: usize,
 ) -> Result<Delivered, ApiError> {
-    let started = Instant::now();
-    let lock_duration = Duration::from_millis(reply.lock_ms.into());
-    let until = started + READ_TIMEOUT.min(lock_duration / 2);
-    let mut reads = stream::iter(std::mem::take(&mut reply.locked))
-        .map(|locked| read(queues, locked, format, max_bytes, until))
-        .buffered(PARTITIONS_AT_ONCE);
-
-    let mut partitions = Vec::new();
-    let mut charge = queues.context.answers.charge(0);
-    let mut first_error = None;
-    let mut undelivered = UndeliveredRecords::default();
-    while let Some(mut read) = reads.next().await {
-        let fits = partitions.is_empty() || charge.bytes() + read.bytes <= max_bytes;
-        undelivered.add(&read, fits, reply.lock_id);
-        first_error = first_error.or(read.error.take());
-        if fits && !read.found.is_empty() {
-            charge.grow(read.bytes);
-            partitions.push(read);
-        }
-    }
+    let LockedRead { partitions, charge, first_error, undelivered } = read;
     for step in undelivered.into_steps() {
         let notifying = tokio::spawn(notify(Arc::clone(queues), group.clone(), step));
         // Without this wait, the next request for locks could overtake the step.
@@ -241,58 +256,10 @@ async fn read_locked(
     for read in &partitions {
         mark_delivery(&queues.context, group.as_str(), read, format);
     }
-    reply.lock_ms = millis(lock_duration.saturating_sub(started.elapsed()));
-    reply.job_timeout_ms = reply.job_timeout_ms.map(|ms| ms.saturating_sub(millis(started.elapsed())));
-    Ok(Delivered { reply, lock_duration_ms: millis(lock_duration), partitions, charge })
-}
-
-/// The locked records that the worker does not get, by reason.
-#[derive(Default)]
-struct UndeliveredRecords {
-    no_room: Vec<v1::Settlement>,
-    unreadable: Vec<v1::Settlement>,
-    deleted: Vec<v1::Settlement>,
-}
-
-impl UndeliveredRecords {
-    /// Adds those of one partition. `fits` tells whether the response has room for its found records.
-    fn add(&mut self, read: &PartitionRecords, fits: bool, lock_id: u64) {
-        let settlement = |offsets: Range<Offset>| v1::Settlement {
-            topic: read.partition.topic.clone(),
-            partition: read.partition.partition,
-            offset: offsets.start.get(),
-            last_offset: Some(offsets.end.get() - 1),
-            lock_id,
-            ..Default::default()
-        };
-        if !fits {
-            self.no_room.extend(read.found.iter().map(offsets_of).map(settlement));
-        }
-        let unread = read.unread.iter().map(offsets_of).map(settlement);
-        if read.error.is_some() {
-            self.unreadable.extend(unread);
-        } else {
-            self.no_room.extend(unread);
-        }
-        self.deleted.extend(read.deleted.iter().cloned().map(settlement));
-    }
-
-    /// The steps that give the records back: one for each reason that has any.
-    fn into_steps(self) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for (reason, settlements) in [
-            (Undelivered::NoRoom, self.no_room),
-            (Undelivered::Unreadable, self.unreadable),
-            (Undelivered::Deleted, self.deleted),
-        ] {
-            if !settlements.is_empty() {
-                steps.push(Step::Settle(SettleRecords {
-                    settlements,
-                    holder: None,
-                    undelivered: reason.into(),
-                }));
-            }
-        }
-        steps
-    }
+    let lock_duration_ms = reply.lock_ms;
+    let elapsed_ms = millis(locked_at.elapsed());
+    reply.locked.clear();
+    reply.lock_ms = lock_duration_ms.saturating_sub(elapsed_ms);
+    reply.job_timeout_ms = reply.job_timeout_ms.map(|ms| ms.saturating_sub(elapsed_ms));
+    Ok(Delivered { reply, lock_duration_ms, partitions, charge })
 }

@@ -21,6 +21,7 @@ mod dead_calls;
 mod dead_letters;
 mod deliver;
 mod letter;
+mod locked;
 mod read;
 mod redrive;
 mod retention;

@@ -2,7 +2,7 @@
 
 use crate::Queues;
 use crate::batches::{for_each_run, partition_ref, unreadable};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,13 +46,16 @@ pub struct Chunk {
     /// The content for [`Format::Records`].
     records: Vec<v1::Record>,
     /// The content for [`Format::Batches`].
+    stored: Bytes,
+    /// The batches in `stored`.
     batches: Vec<StoredBatch>,
 }
 
 #[derive(Debug)]
 struct StoredBatch {
     offsets: Range<Offset>,
-    bytes: Bytes,
+    /// The batch's place in the bytes of its chunk.
+    bytes: Range<usize>,
 }
 
 /// The result of reading one partition. Each wanted offset is in `found`, `deleted` or `unread`.
@@ -71,7 +74,9 @@ pub struct PartitionRecords {
     /// With [`Format::Records`]: the records that were read.
     pub records: Vec<v1::Record>,
     /// With [`Format::Batches`]: the batches with these records.
-    pub batches: BytesMut,
+    pub batches: Bytes,
+    /// The same batches until the read has ended.
+    pieces: Vec<Bytes>,
     /// The size of the records or batches.
     pub bytes: usize,
     /// The offset after the last batch in `batches`.
@@ -123,6 +128,10 @@ pub async fn read(
             queues.cache.add(&result.partition, log_version, Arc::new(chunk));
         }
     }
+    result.batches = match <[Bytes; 1]>::try_from(std::mem::take(&mut result.pieces)) {
+        Ok([only]) => only,
+        Err(pieces) => pieces.concat().into(),
+    };
     result
 }
 
@@ -245,7 +254,9 @@ impl Chunk {
     }
 
     fn fill_with_batches(&mut self, batches: &Bytes, max_inflated_bytes: usize) -> Result<(), BatchError> {
+        self.stored = batches.clone();
         let mut scratch = Vec::new();
+        let mut start = 0;
         for batch in BatchIter::new(batches) {
             let batch = batch?;
             for_each_run(&batch, false, &mut scratch, max_inflated_bytes, |run, _, _| {
@@ -253,10 +264,19 @@ impl Chunk {
             })?;
             self.batches.push(StoredBatch {
                 offsets: batch.header.base_offset..batch.header.next_offset(),
-                bytes: batches.slice_ref(batch.bytes),
+                bytes: start..start + batch.bytes.len(),
             });
+            start += batch.bytes.len();
         }
         Ok(())
+    }
+
+    /// A part of the stored batches. A small part is copied, so that it does not keep the whole chunk in memory.
+    fn piece(&self, bytes: Range<usize>) -> Bytes {
+        if bytes.len() < self.stored.len() / 2 {
+            return Bytes::copy_from_slice(&self.stored[bytes]);
+        }
+        self.stored.slice(bytes)
     }
 
     fn mark_present(&mut self, offsets: Range<Offset>) {
@@ -317,18 +337,27 @@ impl PartitionRecords {
                 return Offset(record.offset).advance(1);
             }
         }
+        self.add_batches(chunk, offsets, max_bytes)
+    }
+
+    /// Like [`copy`](Self::copy), for the batches that contain the records.
+    fn add_batches(&mut self, chunk: &Chunk, offsets: Range<Offset>, max_bytes: usize) -> Offset {
         // A batch is sent once, even if it has several ranges.
         let from = offsets.start.max(self.batches_end);
         let first_batch = chunk.batches.partition_point(|batch| batch.offsets.end <= from);
+        let mut taken: Option<Range<usize>> = None;
+        let mut reached = offsets.end;
         for batch in chunk.batches[first_batch..].iter().take_while(|batch| batch.offsets.start < offsets.end)
         {
-            self.batches.extend_from_slice(&batch.bytes);
-            self.bytes = self.batches.len();
+            taken.get_or_insert(batch.bytes.clone()).end = batch.bytes.end;
+            self.bytes += batch.bytes.len();
             self.batches_end = batch.offsets.end;
             if self.bytes >= max_bytes {
-                return batch.offsets.end.min(offsets.end);
+                reached = batch.offsets.end.min(offsets.end);
+                break;
             }
         }
-        offsets.end
+        self.pieces.extend(taken.map(|bytes| chunk.piece(bytes)));
+        reached
     }
 }

@@ -15,7 +15,7 @@ use thalweg_core::partitioner::murmur2;
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::errors;
 use thalweg_proto::internal::v1::scan_request::From as Start;
-use thalweg_proto::internal::v1::{ScanRequest, ScanResponse, ScannedRecords};
+use thalweg_proto::internal::v1::{ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
 
@@ -101,6 +101,7 @@ impl Queues {
             is_at_end: request.max_records > 0 && batches.is_none(),
             lost_records: 0,
             replaced_offsets: Vec::new(),
+            batches: Vec::new(),
         };
         if request.max_records > 0
             && let Some(batches) = batches
@@ -212,6 +213,10 @@ fn list_records(
     for batch in BatchIter::new(&batches.bytes) {
         let batch = batch?;
         let record_bytes = (batch.bytes.len() / batch.header.record_count.max(1) as usize) as u32;
+        if batch.header.record_count > 1 && !request.with_keys {
+            let offset = batch.header.base_offset.get();
+            response.batches.push(ScannedBatch { offset, end_offset: batch.header.next_offset().get() });
+        }
         let mut is_truncated = false;
         let must_decode = request.with_keys || Origin::may_be_in(&batch.header);
         for_each_run(&batch, must_decode, &mut scratch, max_inflated_bytes, |run, time, record| {

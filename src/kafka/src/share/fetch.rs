@@ -27,6 +27,9 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
+/// The acquire mode in which `max_records` is exact. Otherwise a member gets the rest of its last batch too.
+const RECORD_LIMIT: i8 = 1;
+
 /// The most runs of equal acknowledgements in one request.
 const MAX_SETTLEMENTS: usize = 3 * MAX_RECORDS as usize;
 /// The longest id of a member, in bytes. Kafka's clients use a UUID.
@@ -89,6 +92,7 @@ pub(crate) async fn fetch(call: &Call, request: ShareFetchRequest) -> ShareFetch
         max_records: request.max_records.unsigned_abs(),
         max_bytes: request.max_bytes.max(1).unsigned_abs(),
         max_wait_ms: if answers.is_empty() { request.max_wait_ms.max(0).unsigned_abs() } else { 0 },
+        whole_batches: request.share_acquire_mode != RECORD_LIMIT,
         ..Default::default()
     };
     let locking = async {

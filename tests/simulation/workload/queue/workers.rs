@@ -121,10 +121,12 @@ impl Worker {
         let is_slow = self.has_faults() && self.dice.chance(15);
         let (asked, lock) =
             (self.run_state.now(), if is_slow && self.dice.chance(80) { 3 * LOCK } else { LOCK });
+        // The broker reads the records of a large request before their locks are durable.
+        let is_small = self.has_faults() && self.dice.chance(85);
         let request = proto::ReceiveRequest {
             group_id: self.plan.name.to_owned(),
             topics: self.plan.topics.clone(),
-            max_records: Some(if self.has_faults() { self.dice.between(1, 60) as u32 } else { 500 }),
+            max_records: Some(if is_small { self.dice.between(1, 60) as u32 } else { 500 }),
             max_wait_ms: Some(WAIT_MS),
             lock_ms: Some(lock.as_millis() as u32),
             max_bytes: None,
@@ -263,6 +265,7 @@ impl Worker {
                 share_session_epoch: epoch,
                 max_wait_ms: WAIT_MS as i32,
                 max_records: max_records,
+                share_acquire_mode: i8::from(self.dice.chance(50)),
                 topics: topics,
             });
             let data = client

@@ -75,6 +75,8 @@ struct Entry {
     redrive: Option<RedriveTurn>,
     /// The calls that wait for records, oldest first.
     waiters: BTreeMap<CallId, Waiter>,
+    /// The last reply with locks, until a broker has previewed it.
+    last_locks: Option<Box<QueueReply>>,
     /// Replies about the queue wait until this write is durable.
     last_write: WriteId,
     /// Whether the present step needs a write.
@@ -207,8 +209,8 @@ impl Shard {
         out: &mut Output,
     ) {
         let cx = &mut Context { id: &id, topics, now, out };
-        let (attempts, is_read) =
-            (request.earlier_attempts, matches!(request.step, Some(Step::Describe(_) | Step::ListDead(_))));
+        let attempts = request.earlier_attempts;
+        let is_read = request.is_read();
         let reply = match request.step {
             _ if self.groups.contains_key(&id) => {
                 let message =
@@ -219,6 +221,9 @@ impl Shard {
                 Ok(()) => return,
                 Err(refusal) => Err(refusal),
             },
+            Some(Step::PreviewLocks(lock_id)) => {
+                Ok(self.queues.all.get_mut(&id).map(|entry| entry.preview_locks(lock_id)).unwrap_or_default())
+            }
             Some(Step::Settle(request)) => self.settle(&request, attempts > 0, cx),
             Some(Step::Leave(request)) => self.leave_queue(&request, &client, cx),
             Some(Step::Heartbeat(request)) => self.queue_heartbeat(request, &client, cx),

@@ -226,6 +226,7 @@ fn lock_in(topic: &str, worker: u64, max_records: u32) -> ShardCall {
         max_bytes: 1 << 20,
         max_wait_ms: WAIT_MS,
         lock_ms: Some(LOCK_MS),
+        whole_batches: false,
     }))
 }
 
@@ -264,6 +265,22 @@ fn records_are_delivered_only_when_their_lock_is_durable() {
 
     fixture.sync();
     assert_eq!(fixture.delivered(poll), [(0..1, 1)]);
+}
+
+#[test]
+fn a_preview_names_the_locks_of_its_request_before_they_are_durable() {
+    let mut fixture = Fixture::new(3);
+    fixture.send(lock(1));
+    fixture.is_log_stalled = true;
+    let poll = fixture.send(lock_in(TOPIC, 2, 100));
+    let mut preview = |worker| fixture.ask(call(Step::PreviewLocks(lock_id(worker)))).unwrap();
+    assert_eq!(preview(1), QueueReply::default());
+    let expected = preview(2);
+    assert!(fixture.is_waiting(poll));
+
+    fixture.sync();
+    assert_eq!(fixture.delivered(poll), [(1..3, 1)]);
+    assert_eq!(fixture.reply(poll).unwrap(), expected);
 }
 
 #[test]

@@ -133,7 +133,16 @@ impl Entry {
             }
         }
         served.iter().for_each(|(call, ..)| drop(self.waiters.remove(call)));
+        if let Some((.., reply)) = served.last() {
+            self.last_locks = Some(Box::new(reply.clone()));
+        }
         served
+    }
+
+    /// The reply that the request with this lock id gets when its locks are durable. It is empty unless that
+    /// request was the last to lock records.
+    pub(super) fn preview_locks(&mut self, lock_id: u64) -> QueueReply {
+        self.last_locks.take_if(|reply| reply.lock_id == lock_id).map(|reply| *reply).unwrap_or_default()
     }
 
     /// The most records that a call gets after `served` other calls in the same step. It is at least 1, so no
@@ -192,6 +201,7 @@ impl Shard {
             max_records: request.max_records.min(MAX_RECORDS).into(),
             max_bytes: request.max_bytes.max(1).into(),
             duration: duration.map(|time| time.clamp(*LOCK_DURATIONS.start(), *LOCK_DURATIONS.end())),
+            whole_batches: request.whole_batches,
         };
         let mut partitions = Vec::from_iter(request.topics.into_iter().map(|topic| topic.partitions));
         partitions.iter_mut().for_each(|partitions| partitions.sort_unstable());

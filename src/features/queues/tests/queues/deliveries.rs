@@ -159,6 +159,27 @@ async fn a_share_consumer_gets_each_batch_with_locked_records_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_preview_changes_neither_the_delivery_nor_what_is_given_back() {
+    let fixture = Fixture::new();
+    fixture.append(0, records(&["a", "b", "c", "d"])).await;
+    fixture.logs.delete_records("jobs", 0, Offset(1));
+    let request = v1::ReceiveRequest { max_records: Some(100), ..receive_request() };
+    for preview in [vec![locks(0, 0..3)], vec![locks(0, 0..4)], Vec::new()] {
+        fixture.grant(vec![locks(0, 0..3)]);
+        fixture.coordinator.lock().preview = preview;
+        let deliveries = receive(&fixture, request.clone()).await.unwrap();
+        assert!(fixture.coordinator.lock().preview.is_empty(), "the broker has asked for the preview");
+        assert_eq!(values(&deliveries[0].records), ["b", "c"]);
+        assert_eq!(given_back(&fixture).await, [(Undelivered::Deleted, 0, 0..1)]);
+    }
+
+    fixture.grant(Vec::new());
+    fixture.coordinator.lock().preview = vec![locks(0, 0..3)];
+    assert!(receive(&fixture, request).await.unwrap().is_empty());
+    assert!(given_back(&fixture).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stream_keeps_to_its_credit_and_returns_its_locks_at_the_end() {
     let fixture = Fixture::new();
     fixture.append(0, records(&["a", "b", "c"])).await;

@@ -27,6 +27,8 @@ use thalweg_queues::Queues;
 struct Coordinator {
     /// The locks for each of the next requests for records.
     grants: VecDeque<Vec<LockedRecords>>,
+    /// The locks that it names in a preview.
+    preview: Vec<LockedRecords>,
     /// The steps that it has received.
     steps: Vec<Step>,
 }
@@ -46,6 +48,10 @@ impl Coordinator {
         {
             reply.lock_id = wanted.lock_id;
             reply.locked = self.grants.pop_front().expect("the test expects a request for records");
+        }
+        if let Step::PreviewLocks(lock_id) = step {
+            reply.lock_id = lock_id;
+            reply.locked = std::mem::take(&mut self.preview);
         }
         self.steps.push(step);
         Reply::Queue(Box::new(reply))

@@ -66,3 +66,17 @@ async fn a_timestamp_or_an_offset_out_of_range_gives_a_position_in_the_log() {
         assert!(response.records.is_empty());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_names_the_whole_batches_with_several_records() {
+    let fixture = Fixture::new();
+    for values in [&["a", "b"][..], &["c"], &["d", "e", "f"]] {
+        fixture.append(0, records(values)).await;
+    }
+    let response = scan(&fixture, Start::Offset(1), 3).await;
+    assert_eq!(offsets(&response), [1, 2, 3]);
+    assert_eq!(
+        Vec::from_iter(response.batches.iter().map(|batch| batch.offset..batch.end_offset)),
+        [0..2, 3..6]
+    );
+}

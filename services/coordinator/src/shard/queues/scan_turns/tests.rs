@@ -66,6 +66,7 @@ impl Fixture {
             max_records: 1,
             max_bytes: 1,
             duration: None,
+            whole_batches: false,
         };
         assert_eq!(self.queue.lock(request, |_| true, Time::default()).len(), 1);
         self.step(1, None);
