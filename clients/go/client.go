@@ -64,6 +64,8 @@ type Client struct {
 	timeout     time.Duration
 	log         *slog.Logger
 	isClosed    atomic.Bool
+	// Whether a broker below version 0.11 has refused a checkedWrite.
+	hasOlderBroker atomic.Bool
 	// The attributes that name the cluster in spans.
 	server []attribute.KeyValue
 	// The senders of producers that need a flush, as keys.
@@ -259,16 +261,33 @@ func (c *Client) attempt(ctx context.Context, timeout time.Duration, method stri
 		}
 		return c.failed(at, status, trailers)
 	}
-	if write, ok := request.(checkedWrite); ok {
-		return write.attempt(authorized, c.connections[at], response.(*pb.ProduceResponse), &trailers, failed)
+	invoke := func(request any) *Error {
+		if status := c.connections[at].Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...); status != nil {
+			return failed(status)
+		}
+		return nil
 	}
-	if status := c.connections[at].Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...); status != nil {
-		return failed(status)
+	write, isChecked := request.(checkedWrite)
+	if !isChecked {
+		return invoke(request)
 	}
-	return nil
+	if !c.hasOlderBroker.Load() {
+		write.request.Routing = pb.Routing_ROUTING_ANY_RECENT_BROKER
+		if err := invoke(write.request); !err.is("INVALID_REQUEST") || !strings.Contains(err.Message, unknownRouting) {
+			return err
+		}
+		c.hasOlderBroker.Store(true)
+		trailers = nil
+	}
+	write.request.Routing = pb.Routing_ROUTING_UNSPECIFIED
+	return write.attempt(authorized, c.connections[at], response.(*pb.ProduceResponse), &trailers, failed)
 }
 
-// checkedWrite is a request with a delay, a condition or message ids. An old broker would ignore them.
+// unknownRouting is a part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER.
+const unknownRouting = "is not a valid routing"
+
+// checkedWrite is a request with a delay, a condition or message ids. A broker below version 0.11 may not know these
+// options, so the request is one that it refuses. From then on, each write asks its broker first.
 type checkedWrite struct {
 	request       *pb.ProduceRequest
 	hasMessageIDs bool

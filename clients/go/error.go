@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -82,7 +83,12 @@ func fromStatus(err error, trailers metadata.MD, address string) *Error {
 	s := status.Convert(err)
 	trailer := func(name string) string { return strings.Join(trailers.Get("thalweg-"+name), "") }
 	if code := trailer("error-code"); code != "" {
-		return &Error{Code: code, Message: s.Message(), Retriable: trailer("retriable") == "true", MaybeWritten: trailer("maybe-written") == "true"}
+		// Only OFFSET_CONFLICT has an end offset.
+		endOffset, _ := strconv.ParseInt(trailer("end-offset"), 10, 64)
+		return &Error{
+			Code: code, Message: s.Message(), Retriable: trailer("retriable") == "true", MaybeWritten: trailer("maybe-written") == "true",
+			EndOffset: endOffset, MayFitLater: trailer("may-fit-later") == "true",
+		}
 	}
 	message := fmt.Sprintf("%s: %s: %s", address, s.Code(), s.Message())
 	return &Error{Code: "CONNECTION_FAILED", Message: message, Retriable: true, MaybeWritten: true}

@@ -67,6 +67,31 @@ func TestCloseFlushesACopyAndRefusesFurtherMessages(t *testing.T) {
 	expectFirstValue(t, topic, "first")
 }
 
+func TestABatchWaitsOnlyWhileARequestIsUnderWay(t *testing.T) {
+	client, topic := connect(t), rand.Text()
+	must(t, client.CreateTopic(t.Context(), topic, &TopicOptions{Partitions: 3}))
+	producer := client.Producer(topic, nil)
+	producer.sender.options.Linger = 100 * time.Second
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	written := 0
+	for _, count := range []int{1, 1, 1, 3000} {
+		var deliveries []Delivery
+		for index := range count {
+			delivery, err := producer.Send(ctx, Message{Partition: new(int32((written + index) % 3))})
+			must(t, err)
+			deliveries = append(deliveries, delivery)
+		}
+		for _, delivery := range deliveries {
+			position, err := delivery.Wait(ctx)
+			if must(t, err); position.Offset != int64(written/3) {
+				t.Fatalf("record %d has the offset %d", written, position.Offset)
+			}
+			written++
+		}
+	}
+}
+
 func TestFlushReportsEachFailureThatNobodyHasSeen(t *testing.T) {
 	client, topic := withTopic(t)
 	producer := client.Producer(topic, nil)

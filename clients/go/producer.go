@@ -7,7 +7,8 @@ import (
 
 // ProducerOptions are the options of a producer. Zero values mean the defaults.
 type ProducerOptions struct {
-	// Linger is how long a batch waits for more records. Default 5 ms. Negative: no wait.
+	// Linger is how long a batch waits for more records. Default: only while a request is under way, and at most
+	// 5 ms. Negative: no wait.
 	Linger time.Duration
 	// BufferBytes limits the records without an acknowledgement. Send waits for room. Default 32 MiB.
 	BufferBytes int

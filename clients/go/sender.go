@@ -28,6 +28,8 @@ const (
 	headerOverhead   = 16
 	maxFailedBatches = 1000
 	maxRequests      = 64
+	// Without the option Linger, a batch waits at most this long for the requests that are under way.
+	maxAdaptiveLinger = 5 * time.Millisecond
 )
 
 // identity is a producer id and its epoch.
@@ -111,7 +113,9 @@ type sender struct {
 	client          *Client
 	options         ProducerOptions
 	transactionalID string
-	room            *semaphore.Weighted
+	// Whether a batch lingers only while a request is under way.
+	isAdaptive bool
+	room       *semaphore.Weighted
 	// Limits the requests under way, so that the batches of many partitions grow while they wait.
 	requests *semaphore.Weighted
 
@@ -119,6 +123,10 @@ type sender struct {
 	topics     map[string]*topicState
 	queues     map[lane]*batchQueue
 	busyQueues int
+	// The number of batches that are being written.
+	inFlight int
+	// The queues whose batches wait for these writes to end, if the sender is adaptive.
+	lingering map[*batchQueue]bool
 	// The batches with unseen failures since the last flush.
 	failed   []*batch
 	isClosed bool
@@ -143,13 +151,15 @@ type sender struct {
 func newSender(client *Client, o ProducerOptions, transactionalID string) *sender {
 	client.warnIfUnitless("Linger", o.Linger)
 	client.warnIfUnitless("DeliveryTimeout", o.DeliveryTimeout)
-	o.Linger = max(cmp.Or(o.Linger, 5*time.Millisecond), 0)
+	isAdaptive := o.Linger == 0
+	o.Linger = max(cmp.Or(o.Linger, maxAdaptiveLinger), 0)
 	o.BufferBytes = cmp.Or(o.BufferBytes, 32<<20)
 	o.DeliveryTimeout = cmp.Or(o.DeliveryTimeout, 120*time.Second)
 	s := &sender{
-		client: client, options: o, transactionalID: transactionalID,
+		client: client, options: o, transactionalID: transactionalID, isAdaptive: isAdaptive,
 		room: semaphore.NewWeighted(int64(o.BufferBytes)), requests: semaphore.NewWeighted(maxRequests),
-		topics: map[string]*topicState{}, queues: map[lane]*batchQueue{}, lookups: make(turn, 1),
+		topics: map[string]*topicState{}, queues: map[lane]*batchQueue{}, lingering: map[*batchQueue]bool{},
+		lookups: make(turn, 1),
 	}
 	s.allowWriting()
 	return s
@@ -418,9 +428,14 @@ func (s *sender) leaveSticky(at place) {
 func (s *sender) writeQueue(q *batchQueue) {
 	for isEmpty := false; !isEmpty; {
 		s.mu.Lock()
-		b, isOpen := q.waiting[0], len(q.waiting) == 1
+		b := q.waiting[0]
+		isIdle := s.isAdaptive && s.inFlight == 0
+		lingers := len(q.waiting) == 1 && b.expected == nil && !isIdle
+		if lingers && s.isAdaptive {
+			s.lingering[q] = true
+		}
 		s.mu.Unlock()
-		if isOpen && b.expected == nil {
+		if lingers {
 			select {
 			case <-q.hurry:
 			case <-q.ctx.Done():
@@ -437,6 +452,7 @@ func (s *sender) writeQueue(q *batchQueue) {
 		s.mu.Lock()
 		q.waiting, q.writing = slices.Delete(q.waiting, 0, 1), b
 		s.leaveSticky(b.place)
+		s.inFlight++
 		s.mu.Unlock()
 
 		outcomes := make([]outcome, len(b.ends))
@@ -445,6 +461,8 @@ func (s *sender) writeQueue(q *batchQueue) {
 		if hasTurn {
 			s.requests.Release(1)
 		}
+		// Before the outcomes are told, so that the caller's next message finds the producer idle.
+		s.endWrite()
 		s.finish(b, outcomes)
 
 		s.mu.Lock()
@@ -457,6 +475,21 @@ func (s *sender) writeQueue(q *batchQueue) {
 		close(b.done)
 		s.mu.Unlock()
 	}
+}
+
+// endWrite notes the end of a write. After the last one, the batches that wait for that are sent.
+func (s *sender) endWrite() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.inFlight--; s.inFlight > 0 {
+		return
+	}
+	for q := range s.lingering {
+		if len(q.waiting) > 0 {
+			q.endLinger()
+		}
+	}
+	clear(s.lingering)
 }
 
 // finish gives a batch its outcomes, and reports them.
@@ -535,17 +568,17 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 	request := &pb.ProduceRequest{
 		Topic: b.topic, Partition: &b.partition, Payload: &pb.ProduceRequest_Records{Records: records},
 		Producer:        &pb.ProducerSequence{ProducerId: q.identity.id, ProducerEpoch: q.identity.epoch, Sequence: q.sequence},
-		TransactionalId: s.transactionalID, ExpectedOffset: b.expected,
+		TransactionalId: s.transactionalID, ExpectedOffset: b.expected, PositionsOptional: true,
 	}
 	if b.isDelayed {
 		request.Delay = &pb.Delay{}
 	}
-	method, sent := pb.ProducerService_Produce_FullMethodName, any(request)
+	sent := any(request)
 	if b.isDelayed || b.expected != nil || b.hasMessageIDs {
-		method, sent = pb.ProducerService_ProduceStream_FullMethodName, checkedWrite{request, b.hasMessageIDs}
+		sent = checkedWrite{request, b.hasMessageIDs}
 	}
 	var answer pb.ProduceResponse
-	err := s.client.call(q.ctx, -s.client.clock.since(deadline), method, sent, &answer)
+	err := s.client.call(q.ctx, -s.client.clock.since(deadline), pb.ProducerService_Produce_FullMethodName, sent, &answer)
 	if err != nil && !err.is("DUPLICATE_SEQUENCE") {
 		// With these codes, the broker has forgotten the sequence, for example after a quiet week.
 		isLost := err.is("UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH")
@@ -564,10 +597,14 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 		return err
 	}
 	for at := range to - from {
-		outcomes[from+at].offset = -1
-		if at < len(answer.Positions) {
+		switch {
+		case at < len(answer.Positions):
 			outcomes[from+at].offset = answer.Positions[at].Offset
 			outcomes[from+at].repeat = answer.Positions[at].Repeat
+		case len(answer.Results) > 0:
+			outcomes[from+at].offset = answer.Results[0].BaseOffset + int64(at)
+		default:
+			outcomes[from+at].offset = -1
 		}
 		if at < len(answer.DelayIds) {
 			outcomes[from+at].delayID = answer.DelayIds[at]

@@ -226,9 +226,12 @@ async def testing(_):
 async def write_many(client):
     value = b"x" * job["size"]
     emit("began")
-    async with client.producer(topic) as producer:
+    waits = job.get("waits")
+    async with client.producer(topic, **options("linger")) as producer:
         for _ in range(job["records"]):
-            await producer.send(value)
+            delivery = await producer.send(value)
+            if waits:
+                await delivery
     emit("finished")
 
 

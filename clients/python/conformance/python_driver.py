@@ -221,9 +221,12 @@ def testing(_):
 def write_many(client):
     value = b"x" * job["size"]
     emit("began")
-    with client.producer(topic) as producer:
+    waits = job.get("waits")
+    with client.producer(topic, **options("linger")) as producer:
         for _ in range(job["records"]):
-            producer.send(value)
+            delivery = producer.send(value)
+            if waits:
+                delivery.result()
     emit("finished")
 
 

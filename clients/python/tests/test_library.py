@@ -11,6 +11,7 @@ import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from unittest import mock
 
 import thalweg
 import thalweg.aio
@@ -65,6 +66,15 @@ class Library(unittest.IsolatedAsyncioTestCase):
             pass
         with producer.transaction(), self.assertRaisesRegex(thalweg.Error, "has ended"):
             ended.send(self.topic, "late")
+
+    async def test_a_batch_waits_only_while_a_request_is_under_way(self):
+        topic = uuid.uuid4().hex
+        self.client.create_topic(topic, partitions=4)
+        with mock.patch("thalweg._sender._MAX_ADAPTIVE_LINGER", 100):
+            producer = self.client.producer(topic)
+        self.assertEqual([producer.send("x", partition=0).result(30).offset for _ in range(3)], [0, 1, 2])
+        deliveries = [producer.send("x", partition=1 + number % 3) for number in range(3_000)]
+        self.assertEqual([one.result(30).offset for one in deliveries], [number // 3 for number in range(3_000)])
 
     async def test_flush_reports_each_failure_that_nobody_has_seen(self):
         producer = self.client.producer(self.topic, linger=1)

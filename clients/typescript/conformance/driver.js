@@ -357,9 +357,11 @@ const jobs = {
   },
 
   async write_many() {
-    const [producer, value] = [client.producer(topic), Buffer.alloc(job.size, "x")];
+    const [producer, value] = [client.producer(topic, { lingerMs: job.linger_ms }), Buffer.alloc(job.size, "x")];
     emit("began");
-    for (let count = 0; count < job.records; count++) await producer.enqueue({ value });
+    for (let count = 0; count < job.records; count++) {
+      await (job.waits ? producer.send({ value }) : producer.enqueue({ value }));
+    }
     await producer.flush();
     emit("finished");
   },

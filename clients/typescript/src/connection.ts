@@ -15,8 +15,9 @@ import * as grpc from "@grpc/grpc-js";
 import type { Attributes } from "@opentelemetry/api";
 import { type Link, openLink, type Pems } from "./channel.js";
 import type { Duration } from "./duration.js";
-import { asThalwegError, copyOf, fromAck, fromStatus, ThalwegError } from "./error.js";
+import { asThalwegError, copyOf, fromAck, fromStatus, hasCode, ThalwegError } from "./error.js";
 import { FailureLog } from "./failure-log.js";
+import { Routing } from "./gen/thalweg/v1/common_pb.js";
 import type { SubscribeRequestSchema } from "./gen/thalweg/v1/group_pb.js";
 import {
   type ProduceRequestSchema,
@@ -32,6 +33,8 @@ import { after, backoff, now, sleep, useClock, type WaitOptions, within } from "
 const ATTEMPT_TIMEOUT_MS = 20_000;
 /** A call that has failed for this long logs a warning. */
 const WARN_AFTER_MS = 3_000;
+/** A part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER. */
+const UNKNOWN_ROUTING = "is not a valid routing";
 
 /** Gets warnings, and the changes of a consumer's partitions. `console` and most logging libraries fit. */
 export interface Logger {
@@ -92,6 +95,8 @@ export class Connection {
   readonly #token: (() => string | Promise<string>) | undefined;
   readonly #closed = new AbortController();
   #current: Link | undefined;
+  /** Whether a broker below version 0.11 has refused a write of `checkedProduce`. */
+  #hasOlderBroker = false;
   #stopClock: (() => void) | undefined;
 
   constructor(addresses: string | readonly string[], given: ClientOptions) {
@@ -164,9 +169,9 @@ export class Connection {
   }
 
   /**
-   * Writes with a delay, a condition or message ids, and retries like `call`. An old broker would ignore them, so each
-   * attempt opens a stream and asks its broker. An earlier call cannot do that, because a proxy may send each call to
-   * another broker.
+   * Writes with a delay, a condition or message ids, and retries like `call`. A broker below version 0.11 may not know
+   * these options, so the request is one that it refuses. From then on, each attempt opens a stream and asks its broker.
+   * An earlier call cannot do that, because a proxy may send each call to another broker.
    */
   async checkedProduce(
     produce: MessageInitShape<typeof ProduceRequestSchema>,
@@ -174,9 +179,23 @@ export class Connection {
     deadline: number,
     control: Control,
   ): Promise<ProduceResponse> {
-    const method = ProducerService.method.produceStream;
-    const payload = serialize(method.input, { produce });
-    const attempt = (limit: number) => this.#attemptOnStream(payload, hasIds, limit, control.signal);
+    const method = ProducerService.method.produce;
+    const attempt = async (limit: number) => {
+      if (!this.#hasOlderBroker) {
+        const payload = serialize(method.input, {
+          ...create(method.input, produce),
+          routing: Routing.ANY_RECENT_BROKER,
+        });
+        try {
+          return fromBinary(method.output, await this.#attempt(method, payload, limit, control.signal));
+        } catch (error) {
+          if (!hasCode(error, "INVALID_REQUEST") || !String(error).includes(UNKNOWN_ROUTING)) throw error;
+          this.#hasOlderBroker = true;
+        }
+      }
+      const payload = serialize(ProducerService.method.produceStream.input, { produce });
+      return this.#attemptOnStream(payload, hasIds, limit, control.signal);
+    };
     return this.#retry(method, attempt, deadline, control);
   }
 

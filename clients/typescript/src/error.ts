@@ -121,6 +121,9 @@ export function asThalwegError(error: unknown): ThalwegError {
 export function fromStatus(failure: ServiceError, address: string): ThalwegError {
   const trailer = (name: string): string => failure.metadata?.get(`thalweg-${name}`).join("") ?? "";
   const code = trailer("error-code");
+  if (trailer("end-offset")) {
+    return new OffsetConflict(failure.details, Number(trailer("end-offset")), trailer("may-fit-later") === "true");
+  }
   if (code) {
     const flags = { retriable: trailer("retriable") === "true", maybeWritten: trailer("maybe-written") === "true" };
     return new ThalwegError(code, failure.details, flags);

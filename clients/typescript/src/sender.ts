@@ -16,6 +16,8 @@ import { Notifier, now, parseWait, turnOfEventLoop, type WaitOptions, within } f
 /** A batch stays below the 1 MiB that nginx allows for a request by default. */
 const BATCH_BYTES = 512 << 10;
 const MAX_RECORD_BYTES = 63 << 20;
+/** Without the option `lingerMs`, a batch waits at most this long for the requests that are under way. */
+const MAX_ADAPTIVE_LINGER_MS = 5;
 /** The bytes that a record and a header count beside their data. */
 const RECORD_OVERHEAD = 64;
 const HEADER_OVERHEAD = 16;
@@ -32,7 +34,7 @@ export const SEQUENCE_LOST = ["UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "I
 
 /** Options of a producer. */
 export interface ProducerOptions {
-  /** How long a batch waits for more records. Default 5. */
+  /** How long a batch waits for more records. Default: only while a request is under way, and at most 5. */
   lingerMs?: Duration;
   /** The most bytes of records without an acknowledgement. Further records wait for room. Default 32 MiB. */
   bufferBytes?: number;
@@ -130,6 +132,12 @@ export class Sender {
   readonly transactionalId: string;
   readonly #connection: Connection;
   readonly #lingerMs: number;
+  /** Whether a batch lingers only while a request is under way. */
+  readonly #isAdaptive: boolean;
+  /** The number of batches that are being written. */
+  #inFlight = 0;
+  /** The queues whose batches linger. */
+  readonly #lingering = new Set<Queue>();
   readonly #bufferBytes: number;
   readonly #topics = new Map<string, TopicState>();
   readonly #room = new Notifier();
@@ -153,7 +161,8 @@ export class Sender {
     const options = parse(given, { lingerMs: "duration", bufferBytes: "number", deliveryTimeoutMs: "duration" });
     this.#connection = connection;
     this.transactionalId = transactionalId;
-    this.#lingerMs = options.lingerMs ?? 5;
+    this.#isAdaptive = options.lingerMs == null;
+    this.#lingerMs = options.lingerMs ?? MAX_ADAPTIVE_LINGER_MS;
     this.#bufferBytes = options.bufferBytes ?? 32 << 20;
     this.timeoutMs = options.deliveryTimeoutMs ?? 120_000;
     if (!(this.#lingerMs >= 0 && this.#lingerMs < this.timeoutMs && this.#bufferBytes > 0)) {
@@ -387,12 +396,24 @@ export class Sender {
   async #writeQueue(queue: Queue): Promise<void> {
     for (let batch = queue.waiting[0]; batch; batch = queue.waiting[0]) {
       const lingerMs = batch.created + this.#lingerMs - now();
-      await (queue.waiting.length === 1 && !batch.isHurried && lingerMs > 0 ? queue.hurry.wait(lingerMs) : undefined);
+      const isProducerIdle = this.#isAdaptive && this.#inFlight === 0;
+      if (queue.waiting.length === 1 && !batch.isHurried && !isProducerIdle && lingerMs > 0) {
+        this.#lingering.add(queue);
+        await queue.hurry.wait(lingerMs);
+        this.#lingering.delete(queue);
+      } else {
+        // The caller adds its record after it has opened the batch.
+        await undefined;
+      }
       queue.waiting.shift();
       queue.writingSince = now();
       leaveSticky(queue);
       const deadline = batch.created + this.timeoutMs;
-      this.#finish(queue, batch, await this.#write(queue, batch.records, deadline, batch.expected));
+      this.#inFlight++;
+      const outcomes = await this.#write(queue, batch.records, deadline, batch.expected);
+      this.#inFlight--;
+      if (this.#isAdaptive && this.#inFlight === 0) for (const other of this.#lingering) other.hurry.notify();
+      this.#finish(queue, batch, outcomes);
     }
     queue.last = undefined;
     queue.writingSince = undefined;
@@ -456,6 +477,7 @@ export class Sender {
       transactionalId: this.transactionalId,
       delay: queue.isDelayed ? {} : undefined,
       expectedOffset: expected === undefined ? undefined : BigInt(expected),
+      positionsOptional: true,
     };
     const hasIds = records.some(messageIdOf);
     let positions: Position[];
@@ -463,7 +485,7 @@ export class Sender {
       const answer = await (queue.isDelayed || expected !== undefined || hasIds
         ? this.#connection.checkedProduce(request, hasIds, deadline, queue.control)
         : this.#connection.call(ProducerService.method.produce, request, deadline, queue.control));
-      positions = positionsOf(queue, answer);
+      positions = positionsOf(queue, answer, records.length);
     } catch (thrown) {
       const error = asThalwegError(thrown);
       if (error.code !== "DUPLICATE_SEQUENCE") {
@@ -524,7 +546,7 @@ export class Sender {
   /** Ends the linger of all batches. */
   #hurryAll(): void {
     for (const batch of this.#unfinished) batch.isHurried = true;
-    for (const topic of this.#topics.values()) for (const queue of topic.queues.values()) queue.hurry.notify();
+    for (const queue of this.#lingering) queue.hurry.notify();
   }
 
   /** Waits until the earlier records of a topic are written or have failed. `flush` still reports failures. */
@@ -570,7 +592,11 @@ export class Sender {
   }
 }
 
-function positionsOf({ partition, isDelayed }: Queue, answer: ProduceResponse): Position[] {
+function positionsOf({ partition, isDelayed }: Queue, answer: ProduceResponse, count: number): Position[] {
+  if (answer.positions.length === 0) {
+    const first = Number(answer.results[0]?.baseOffset);
+    return Array.from({ length: count }, (_, index) => ({ partition, offset: first + index }));
+  }
   return answer.positions.map(({ offset, repeat }, index) => {
     const position: Position = { partition, offset: Number(offset) };
     if (isDelayed) position.delayId = answer.delayIds[index];

@@ -40,6 +40,13 @@ test("a flush ends the linger of a batch behind another one", { timeout: 60_000 
   await producer.flush();
 });
 
+test("records that are sent together get their own offsets", async () => {
+  const producer = client.producer(topic);
+  await producer.send({ value: "first", partition: 0 });
+  const written = await Promise.all(Array.from({ length: 50 }, () => producer.send({ value: "x", partition: 0 })));
+  assert(written.every(({ offset }, index) => offset === index + 1));
+});
+
 test("a send whose error is caught does not prevent the commit", async () => {
   await client.transactionalProducer(topic).transaction(async (transaction) => {
     await assert.rejects(transaction.enqueue("missing", { value: "x" }), { code: "UNKNOWN_TOPIC" });

@@ -48,7 +48,8 @@ var (
 		RetryPauseMs                     int64  `json:"retry_pause_ms"`
 		SeekTo                           *int64 `json:"seek_to"`
 		LockMs                           int64  `json:"lock_ms"`
-		LingerMs                         int64  `json:"linger_ms"`
+		Waits                            bool
+		LingerMs                         int64 `json:"linger_ms"`
 	}
 	client       *thalweg.Client
 	member       *thalweg.Consumer
@@ -251,10 +252,15 @@ func topics(ctx context.Context) error {
 }
 
 func writeMany(ctx context.Context) error {
-	producer, value := client.Producer(job.Topic, nil), bytes.Repeat([]byte("x"), job.Size)
+	producer := client.Producer(job.Topic, &thalweg.ProducerOptions{Linger: millis(job.LingerMs)})
+	value := bytes.Repeat([]byte("x"), job.Size)
 	emit("began")
 	for range job.Records {
-		if _, err := producer.Send(ctx, thalweg.Message{Value: value}); err != nil {
+		delivery, err := producer.Send(ctx, thalweg.Message{Value: value})
+		if err == nil && job.Waits {
+			_, err = delivery.Wait(ctx)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -31,7 +31,7 @@ from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
 from ._tracing import server_attributes
 from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
-from .v1 import group_pb2, producer_pb2, queue_pb2
+from .v1 import common_pb2, group_pb2, producer_pb2, queue_pb2
 
 Response = TypeVar("Response", bound=Message)
 
@@ -39,6 +39,8 @@ Response = TypeVar("Response", bound=Message)
 _ATTEMPT_TIMEOUT = 20.0
 # A call that has failed for this many seconds logs a warning.
 _WARN_AFTER = 3.0
+# A part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER.
+_UNKNOWN_ROUTING = "is not a valid routing"
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 256 << 20),
     ("grpc.keepalive_time_ms", 10_000),
@@ -62,6 +64,8 @@ class Link(NamedTuple):
     name: str
     """The address, and the proxy if there is one."""
     channel: grpc.Channel
+    methods: "dict[str, grpc.UnaryUnaryMultiCallable[bytes, bytes]]"
+    """The unary methods that were called. They are kept, because creating one is slow."""
 
 
 class Connection:
@@ -80,7 +84,7 @@ class Connection:
         self._credentials = _tls(options)
         self._token = _token(options)
         self._current: Link | None = None
-        self._is_closed = self._has_connected = False
+        self._is_closed = self._has_connected = self._has_older_broker = False
         self._has_green_locks = uses_gevent()
         self.last_failure: Error | None = None
         """The newest failure of any call."""
@@ -124,7 +128,7 @@ class Connection:
                     if self._credentials
                     else grpc.insecure_channel(f"dns:///{address}", options)
                 )
-                self._current = Link(f"{address} through the proxy {proxy}" if proxy else address, channel)
+                self._current = Link(f"{address} through the proxy {proxy}" if proxy else address, channel, {})
             return self._current
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
@@ -171,10 +175,26 @@ class Connection:
     def checked_produce(
         self, request: producer_pb2.ProduceRequest, has_ids: bool, deadline: float, on_retry: Callable[[Error], None]
     ) -> producer_pb2.ProduceResponse:
-        """Writes with a delay, a condition or message ids, and retries like `call`."""
-        method = "ProducerService/ProduceStream"
-        payload = producer_pb2.ProduceStreamRequest(produce=request).SerializeToString()
-        attempt = partial(self._attempt_on_stream, method, payload, has_ids, deadline)
+        """Writes with a delay, a condition or message ids, and retries like `call`.
+
+        A broker below version 0.11 may not know these options, so the request is one that it refuses. From then on,
+        each write asks its broker first.
+        """
+        method = "ProducerService/Produce"
+
+        def attempt() -> bytes:
+            if not self._has_older_broker:
+                request.routing = common_pb2.ROUTING_ANY_RECENT_BROKER
+                try:
+                    return self._attempt(method, request.SerializeToString(), deadline)
+                except Error as error:
+                    if error.code != "INVALID_REQUEST" or _UNKNOWN_ROUTING not in error.message:
+                        raise
+                    self._has_older_broker = True
+            request.routing = common_pb2.ROUTING_UNSPECIFIED
+            payload = producer_pb2.ProduceStreamRequest(produce=request).SerializeToString()
+            return self._attempt_on_stream("ProducerService/ProduceStream", payload, has_ids, deadline)
+
         return producer_pb2.ProduceResponse.FromString(self._retry(method, attempt, deadline, on_retry))
 
     def _retry(
@@ -206,7 +226,8 @@ class Connection:
     def _attempt(self, method: str, payload: bytes, deadline: float) -> bytes:
         link = self.link()
         timeout = min(deadline - now(), _ATTEMPT_TIMEOUT)
-        call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = link.channel.unary_unary(f"/thalweg.v1.{method}")
+        if not (call := link.methods.get(method)):
+            call = link.methods[method] = link.channel.unary_unary(f"/thalweg.v1.{method}")
         metadata = self.metadata()
         try:
             with running_calls():

@@ -1,6 +1,5 @@
 """Batches, and the outcomes of their records."""
 
-import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -10,7 +9,7 @@ from opentelemetry.trace import Span
 from ._durations import Duration
 from ._errors import Error
 from ._records import Position
-from ._waiting import deadline_in, wait
+from ._waiting import Flag, deadline_in, wait
 from .v1 import producer_pb2
 
 if TYPE_CHECKING:
@@ -20,8 +19,11 @@ Outcomes = Sequence[int | Position | Error]
 """The position or the failure of each record of a batch. An ordinary record has only its offset, which is cheaper."""
 
 
-def outcomes_of(answer: producer_pb2.ProduceResponse, partition: int) -> Outcomes:
-    """Converts the answer to a batch."""
+def outcomes_of(answer: producer_pb2.ProduceResponse, partition: int, count: int) -> Outcomes:
+    """Converts the answer to a batch with `count` records."""
+    if not answer.positions:
+        first = answer.results[0].base_offset
+        return range(first, first + count)
 
     def in_detail(written: producer_pb2.RecordPosition, delay_id: str | None = None) -> Position:
         found = Position(partition, written.offset)
@@ -52,7 +54,7 @@ class Batch:
     open_until: float
     outcomes: Outcomes | None = None
     # Set when the listeners have been called.
-    done: threading.Event = field(default_factory=threading.Event)
+    done: Flag = field(default_factory=Flag)
     size: int = 0
     # The number of deliveries. All records of a conditional write share one.
     count: int = 0
@@ -80,7 +82,7 @@ class Delivery:
         """
         batch = self._batch
         if batch.outcomes is None:
-            done = threading.Event()
+            done = Flag()
             self._listen(done.set)
             try:
                 wait(done.wait, deadline_in(timeout))

@@ -34,7 +34,9 @@ class _RunningCalls:
             os.register_at_fork(before=self._drain, after_in_parent=self._resume, after_in_child=self._reset)
 
     def _reset(self) -> None:
-        self._changed, self._calls, self._forks = threading.Condition(), 0, 0
+        self._lock = threading.RLock()
+        self._changed = threading.Condition(self._lock)
+        self._calls = self._forks = 0
 
     def _drain(self) -> None:
         with self._changed:
@@ -49,14 +51,16 @@ class _RunningCalls:
             self._changed.notify_all()
 
     def __enter__(self) -> None:
-        with self._changed:
-            self._changed.wait_for(lambda: not self._forks)
+        with self._lock:
+            while self._forks:
+                self._changed.wait()
             self._calls += 1
 
     def __exit__(self, *_: object) -> None:
-        with self._changed:
+        with self._lock:
             self._calls -= 1
-            self._changed.notify_all()
+            if self._forks:
+                self._changed.notify_all()
 
 
 @functools.cache

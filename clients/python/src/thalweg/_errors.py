@@ -90,6 +90,10 @@ def copy(error: Error) -> Error:
 def from_status(status: grpc.RpcError, address: str) -> Error:
     """Converts a failed call. A status without a code of Thalweg comes from the network or from a proxy."""
     trailers = dict(status.trailing_metadata() or ())  # type: ignore[arg-type, var-annotated]
+    if end_offset := trailers.get("thalweg-end-offset"):
+        conflict = OffsetConflict("OFFSET_CONFLICT", status.details() or "")
+        conflict.end_offset, conflict.may_fit_later = int(end_offset), trailers.get("thalweg-may-fit-later") == "true"
+        return conflict
     if code := trailers.get("thalweg-error-code"):
         retriable, maybe_written = (
             trailers.get(f"thalweg-{name}") == "true" for name in ("retriable", "maybe-written")

@@ -32,7 +32,7 @@ class ProducerOptions(TypedDict, total=False):
     """Options of a producer."""
 
     linger: Duration
-    """How long a batch waits for more records. Default 0.005."""
+    """How long a batch waits for more records. Default: only while a request is under way, and at most 0.005."""
     buffer_bytes: int
     """The most bytes of records without an acknowledgement. `send` waits for room. Default 32 MiB."""
     delivery_timeout: Duration

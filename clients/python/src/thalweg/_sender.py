@@ -1,7 +1,8 @@
 """Collects records in batches, and writes each batch once.
 
 Each partition has a queue of batches, and a second one for delayed records. A queue has its own sequence, and at most
-one request under way. A pool of threads serves the queues.
+one request under way. A pool of threads serves the queues. By default, a batch waits for more records only while the
+producer has a request under way.
 The threads live only while there are batches. They are no daemons, so a process that ends waits for them, also a child
 of multiprocessing.
 """
@@ -37,6 +38,8 @@ _MESSAGE_ID = "thalweg-message-id"
 # A batch stays below the 1 MiB that nginx allows for a request by default.
 _BATCH_BYTES = 512 << 10
 _MAX_RECORD_BYTES = 63 << 20
+# Without the option `linger`, a batch waits at most so many seconds for the requests that are under way.
+_MAX_ADAPTIVE_LINGER = 0.005
 # The bytes that a record and a header count beside their data.
 _RECORD_OVERHEAD = 64
 _HEADER_OVERHEAD = 16
@@ -97,7 +100,8 @@ class Sender:
     def __init__(self, connection: Connection, options: ProducerOptions, transactional_id: str = "") -> None:
         check_names(options, ProducerOptions)
         self._connection, self._transactional_id = connection, transactional_id
-        self._linger = to_seconds(options.get("linger", 0.005))
+        self._is_adaptive = "linger" not in options
+        self._linger = to_seconds(options.get("linger", _MAX_ADAPTIVE_LINGER))
         self._buffer_bytes = options.get("buffer_bytes", 32 << 20)
         self.timeout = to_seconds(options.get("delivery_timeout", 120.0))
         if not 0 <= self._linger < self.timeout or self._buffer_bytes <= 0:
@@ -128,6 +132,8 @@ class Sender:
         # Identifies the open transaction.
         self._transaction: object = None
         self._used_bytes = self._threads = self._scheduled = 0
+        # The number of batches that are being written.
+        self._in_flight = 0
         self._identity: Identity | None = None
         self._identity_lock, self._lookup_lock = threading.Lock(), threading.Lock()
         # The topic, the time and the error of the last lookup that failed.
@@ -277,10 +283,13 @@ class Sender:
         # A batch of a transaction never gets the identity of a later one.
         fresh = _Queue(identity=self._identity if self._transactional_id else None)
         waiting = self._queues.setdefault((topic, partition, is_delayed), fresh)
-        request = producer_pb2.ProduceRequest(topic=topic, partition=partition, transactional_id=self._transactional_id)
+        request = producer_pb2.ProduceRequest(
+            topic=topic, partition=partition, transactional_id=self._transactional_id, positions_optional=True
+        )
         batch = Batch(self, request, topic, partition, now(), time.monotonic() + self._linger + self.timeout / 100)
         if is_delayed:
             request.delay.SetInParent()
+        batch.is_hurried = self._is_adaptive and not self._in_flight
         if expected is not None:
             # A conditional write is a batch of its own.
             request.expected_offset, batch.open_until, batch.is_hurried = expected, -math.inf, True
@@ -331,7 +340,7 @@ class Sender:
     def _write_next(self, waiting: _Queue) -> None:
         with self.lock:
             batch = waiting.batches[0]
-            while (linger := batch.created + self._linger - now()) > 0:
+            while not batch.is_hurried and (linger := batch.created + self._linger - now()) > 0:
                 is_due = self._hurry.wait_for(lambda: batch.is_hurried or len(waiting.batches) > 1, min(linger, STEP))
                 if is_due or not threading.main_thread().is_alive():
                     break
@@ -339,7 +348,14 @@ class Sender:
             waiting.writing_since = now()
             self._leave_sticky(batch.topic, batch.partition)
             request, batch.request = batch.request, None
-        self._finish(batch, self._write(waiting, batch, request)[: batch.count] if request and batch.count else [])
+            self._in_flight += 1
+        outcomes = self._write(waiting, batch, request)[: batch.count] if request and batch.count else []
+        # Before the outcomes are told, so that the caller's next record finds the producer idle.
+        with self.lock:
+            self._in_flight -= 1
+            if self._is_adaptive and not self._in_flight and len(self._unfinished) > 1:
+                self._hurry_all()
+        self._finish(batch, outcomes)
         with self.lock:
             waiting.writing_since = math.inf
             if waiting.batches:
@@ -361,7 +377,8 @@ class Sender:
         with self.lock:
             if batch.outcomes is not None:
                 return
-            batch.unseen = {index: outcome for index, outcome in enumerate(outcomes) if isinstance(outcome, Error)}
+            if not isinstance(outcomes, range):
+                batch.unseen = {index: outcome for index, outcome in enumerate(outcomes) if isinstance(outcome, Error)}
             if batch.unseen and len(self._failed) < _MAX_FAILED_BATCHES:
                 self._failed[batch] = None
             listeners, batch.listeners, batch.outcomes = batch.listeners, {}, outcomes
@@ -442,7 +459,7 @@ class Sender:
             else:
                 method, response = "ProducerService/Produce", producer_pb2.ProduceResponse
                 answer = self._connection.call(method, request, response, deadline, on_retry)
-            offsets = outcomes_of(answer, batch.partition)
+            offsets = outcomes_of(answer, batch.partition, count)
         except Error as error:
             if error.code != "DUPLICATE_SEQUENCE":
                 is_lost = error.code in _SEQUENCE_LOST

@@ -137,6 +137,28 @@ def holding(lock: threading.Lock) -> Iterator[None]:
         lock.release()
 
 
+class Flag:
+    """Like `threading.Event` without `clear`, for one thread that sets it. It needs a fraction of the time."""
+
+    __slots__ = ("_is_set", "_lock")
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        """Wakes all waiting threads. Call it only once."""
+        self._is_set = True
+        self._lock.release()
+
+    def wait(self, seconds: float) -> bool:
+        """Returns whether the flag is set within this time."""
+        if not self._is_set and self._lock.acquire(timeout=seconds):
+            self._lock.release()
+        return self._is_set
+
+
 class Line:
     """Runs calls one after the other, in a thread that lives while there are any. It belongs to no event loop."""
 

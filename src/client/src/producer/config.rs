@@ -37,7 +37,7 @@ impl From<Acks> for proto::Acks {
 }
 
 /// Settings of a [`Producer`](super::Producer). The name of Kafka's setting stands in parentheses. The
-/// defaults are Kafka's, except that of `batch_size`.
+/// defaults are Kafka's, except those of `linger` and `batch_size`.
 ///
 /// ```
 /// use std::time::Duration;
@@ -50,8 +50,8 @@ pub struct ProducerConfig {
     /// When a record counts as delivered (`acks`). Default [`Acks::All`]. Other values turn idempotence off,
     /// as in Kafka.
     pub acks: Acks,
-    /// How long a batch waits for more records (`linger.ms`). Default 5 ms. With zero, a batch is sent at
-    /// once if the partition has no batch in flight. Otherwise it collects records until an answer arrives.
+    /// How long a batch waits for more records (`linger.ms`). Default zero: a batch is sent at once if its
+    /// partition has no batch in flight. Otherwise it collects records until it is full or an answer arrives.
     pub linger: Duration,
     /// The size of a batch before compression, in bytes (`batch.size`). Default 256 KiB. A larger record gets
     /// its own batch.
@@ -97,7 +97,7 @@ impl Default for ProducerConfig {
     fn default() -> ProducerConfig {
         ProducerConfig {
             acks: Acks::All,
-            linger: Duration::from_millis(5),
+            linger: Duration::ZERO,
             batch_size: 256 << 10,
             buffer_memory: 32 << 20,
             compression: Compression::None,

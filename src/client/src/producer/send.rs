@@ -33,7 +33,7 @@ pub(super) enum Obstacle {
 }
 
 impl Producer {
-    /// Appends a record to its partition's batch. The batch is sent when it is full or `linger` has passed.
+    /// Appends a record to its partition's batch. [`linger`](super::ProducerConfig::linger) says when it is sent.
     /// Await the returned [`Delivery`] for the record's offset.
     ///
     /// Waits at most `max_block` for buffer memory, and for the metadata of a new topic. Cancel safe: if the

@@ -149,8 +149,7 @@ async fn latency(
     count: u64,
     mut arrivals: BoxStream<'_, Result<(), CliError>>,
 ) -> Result<Samples, CliError> {
-    let producer =
-        client.producer(ProducerConfig::default().linger(Duration::ZERO)).await.map_err(CliError::failed)?;
+    let producer = client.producer(ProducerConfig::default()).await.map_err(CliError::failed)?;
     let (value, mut samples) = (vec![0; common.record_size], Samples::default());
     for _ in 0..count {
         tokio::time::sleep(Duration::from_millis(3)).await;

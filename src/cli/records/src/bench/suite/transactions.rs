@@ -399,7 +399,7 @@ async fn commit_one(
 }
 
 fn config() -> ProducerConfig {
-    ProducerConfig { linger: Duration::ZERO, buffer_memory: BUFFER_MEMORY, ..ProducerConfig::default() }
+    ProducerConfig { buffer_memory: BUFFER_MEMORY, ..ProducerConfig::default() }
 }
 
 /// Starts a producer whose transactional id nobody else has.
