@@ -1,7 +1,7 @@
 //! Records between the two protocols.
 
 use super::{Kafka, connect, start};
-use crate::harness::{Api, batch, batch_of, reseal, stamped};
+use crate::harness::{Api, Cluster, Setup, batch, batch_of, eventually, reseal, stamped};
 use bytes::Bytes;
 use kafka_wire::fetch_response::PartitionData;
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -268,4 +268,33 @@ async fn a_leader_epoch_without_records_ends_with_the_log() {
     let answer = kafka.call(4, &message!(OffsetForLeaderEpochRequest { topics: topics })).await.unwrap();
     let end = &answer.topics[0].partitions[0];
     assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, leader_epoch, 0));
+}
+
+/// A sync covers all appends before it, so the requests share their syncs.
+#[tokio::test]
+#[ignore = "slow"]
+async fn pipelined_writes_are_appended_before_the_first_one_is_acknowledged() {
+    let setup = Setup { broker_flags: vec!["--kafka-listen", "127.0.0.1:0"], ..Setup::default() };
+    let mut cluster = Cluster::start_with(setup);
+    cluster.create_topic("t", 1, &["min.insync.replicas=3"]);
+    let leader = cluster.describe("t")[0].leader;
+    let mut kafka = connect(&cluster.api(leader).await).await;
+    assert_eq!(produce(&mut kafka, "t", batch(&[b"first"])).await, (0, 0));
+    let segment = cluster.broker_dir(leader).join("t-0").join(format!("{:020}.log", 0));
+
+    let follower = leader % 3 + 1;
+    cluster.broker(follower).freeze();
+    for _ in 0..5 {
+        kafka.send(12, &produce_request("t", 0, -1, batch(&[b"pipelined"]))).await.unwrap();
+    }
+    eventually("the leader has appended all batches", || {
+        let stored = std::fs::read(&segment).unwrap();
+        (BatchIter::new(&stored).map_while(Result::ok).count() == 6).then_some(())
+    });
+    cluster.broker(follower).thaw();
+    for offset in 1..6 {
+        let answer = kafka.receive::<ProduceRequest>(12).await.unwrap();
+        let result = &answer.responses[0].partition_responses[0];
+        assert_eq!((result.error_code, result.base_offset), (0, offset));
+    }
 }
