@@ -3,17 +3,21 @@
 import json
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import servers
 from conformance import drivers
 
 from .common import Settings, Table
+from .turns import Figures, alternate
 
 RECORD_BYTES = 100
 PARTITIONS = 3
 # Each library gets as many records as it writes in some seconds.
 RECORDS = {"python": 1_000_000, "asyncio": 1_000_000, "typescript": 1_500_000, "go": 4_000_000}
+
+SINGLE_RECORDS = 3_000
 
 
 def run(command: list[str], job: drivers.Json) -> tuple[float, float]:
@@ -38,3 +42,26 @@ def measure(settings: Settings) -> Table:
             job = {"addresses": cluster.bootstrap, "topic": "bench", "group": "bench", "size": RECORD_BYTES}
             sized: drivers.Json = {**job, "records": settings.size(records, 1_000)}
             yield [library, *run(command, sized | {"job": "write_many"}), *run(command, sized | {"job": "read_many"})]
+
+
+def lingers(settings: Settings) -> Table:
+    """Compares the default of each library with a fixed linger: none for single records, and 5 ms for many."""
+    yield ["library", "case", "fixed linger, ms", "with it, records/s", "default, records/s", "ratio"]
+
+    def turn(command: list[str], options: drivers.Json, topic: str) -> Figures:
+        with servers.dev(settings.binary) as cluster:
+            cluster.run(f"topic create {topic} --partitions {PARTITIONS}")
+            job = {"job": "write_many", "addresses": cluster.bootstrap, "topic": topic, "group": topic}
+            return {"rate": run(command, job | {"size": RECORD_BYTES} | options)[0]}
+
+    for library, records in RECORDS.items():
+        command = drivers.build(library)
+        for case, linger_ms, options in [
+            ("send and wait", 0, {"waits": True, "records": settings.size(SINGLE_RECORDS, 20)}),
+            ("bulk", 5, {"records": settings.size(records // 2, 1_000)}),
+        ]:
+            # In Go, zero stands for the default.
+            fixed = options | {"linger_ms": -1 if library == "go" and not linger_ms else linger_ms}
+            sides = [partial(turn, command, one) for one in (fixed, options)]
+            with_fixed, with_default = alternate(settings, sides)["rate"]
+            yield [library, case, linger_ms, with_fixed, with_default, f"{with_default / with_fixed:.2f}"]

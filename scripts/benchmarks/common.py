@@ -1,7 +1,7 @@
 """The settings and the output of all benchmarks."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
@@ -11,11 +11,32 @@ Table = Iterator[list[str | float]]
 
 
 @dataclass(frozen=True)
+class Comparison:
+    """One bar of the chart."""
+
+    # The other system, and which side syncs. Comparisons with the same heading stand together.
+    heading: str
+    case: str
+    # How many times better Thalweg is. Below 1, the other system is better.
+    advantage: float
+
+
+@dataclass(frozen=True)
 class Settings:
     """The settings of a run."""
 
     binary: Path
     quick: bool
+    # The comparisons with other systems that the run has measured so far.
+    comparisons: list[Comparison] = field(default_factory=list)
+
+    def compare(self, heading: str, case: str, theirs: float, ours: float) -> str:
+        """Adds two figures to the chart, and returns their ratio. More is better only for a rate."""
+        if not theirs or not ours:
+            return ""
+        is_rate = case.endswith(("records/s", "messages/s"))
+        self.comparisons.append(Comparison(heading, case, ours / theirs if is_rate else theirs / ours))
+        return f"{ours / theirs:.2f}"
 
     def size(self, full: Size, quick: Size) -> Size:
         """Chooses between the size for a full run and the size for --quick."""

@@ -1,6 +1,6 @@
 """The same clients of Kafka against Thalweg and against Apache Kafka. Needs Java, Maven and Go.
 
-Both acknowledge a write before it is on disk: Thalweg's topics have write.caching=true.
+Kafka acknowledges a write before it is on disk. In `measure`, so does Thalweg. In `with_defaults`, Thalweg syncs.
 """
 
 import os
@@ -9,18 +9,21 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from statistics import median
 
 import servers
 
 from .common import Settings, Table
+from .partitions import cpu_seconds
+from .turns import Figures, against_warm_peer
 
 RECORD_BYTES = 1024
+# The numbers of brokers, and their names in the chart.
+CLUSTERS = {1: "one broker", 3: "three brokers"}
 HERE = Path(__file__).resolve().parent
 
 
@@ -34,8 +37,7 @@ class Side:
 
     def cpu_seconds(self) -> float:
         """Returns the processor time that the servers have used."""
-        stats = [Path(f"/proc/{one.child.pid}/stat").read_text().rpartition(")")[2].split() for one in self.processes]
-        return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
+        return sum(map(cpu_seconds, self.processes))
 
 
 def java(heap: str, *arguments: str) -> list[str]:
@@ -101,52 +103,87 @@ def thalweg(binary: Path, nodes: int) -> Iterator[Side]:
         yield Side(cluster.kafka_bootstrap(), list(cluster.servers.values()), ["write.caching=true"])
 
 
-def take_turn(settings: Settings, load: Path, side: Side, nodes: int, topic: str) -> Iterator[tuple[str, float]]:
+def tool(side: Side, name: str, flags: str) -> list[str]:
+    """Returns the command for one of Kafka's tools."""
+    return java("1g", f"org.apache.kafka.tools.{name}", "--bootstrap-server", side.bootstrap, *flags.split())
+
+
+def run(command: list[str]) -> str:
+    """Returns the output of a command."""
+    return subprocess.check_output(command, text=True, timeout=servers.WAIT_LIMIT).strip()
+
+
+def throughput(side: Side, case: str, records: int, command: list[str], pattern: str = "(.+)") -> Figures:
+    """Runs a client that moves so many records. The pattern finds the records per second in its output."""
+    # The pages of the earlier cases would otherwise be written during this one.
+    os.sync()
+    before = side.cpu_seconds()
+    rate = float(re.findall(pattern, run(command))[-1])
+    cpu = (side.cpu_seconds() - before) / (records * RECORD_BYTES / 1e9)
+    return {f"{case}: records/s": rate, f"{case}: server CPU, s/GB": cpu}
+
+
+def java_producer(side: Side, topic: str, records: int, more_flags: str = "") -> Figures:
+    """Writes records with Kafka's own tool."""
+    flags = f"--topic {topic} --num-records {records} --record-size {RECORD_BYTES} --throughput -1 {more_flags}"
+    command = tool(side, "ProducerPerformance", flags)
+    return throughput(side, "produce, Java", records, command, r"([\d.]+) records/sec.*99th")
+
+
+def java_consumer(side: Side, topic: str, records: int) -> Figures:
+    """Reads records with Kafka's own tool."""
+    command = tool(side, "ConsumerPerformance", f"--topic {topic} --num-records {records} --timeout 60000")
+    return throughput(side, "consume, Java", records, command, r", ([\d.]+)$")
+
+
+def take_turn(settings: Settings, load: Path, side: Side, nodes: int, topic: str) -> Figures:
     """Measures each case once."""
     count = settings.size(1_000_000 if nodes == 1 else 500_000, 1_000)
 
     def franz_go(action: str, number: int, *more: str) -> list[str]:
         return [str(load), side.bootstrap, topic, action, str(number), *more]
 
-    def tool(name: str, number: int, flags: str) -> list[str]:
-        flags = f"--bootstrap-server {side.bootstrap} --topic {topic} --num-records {number} {flags}"
-        return java("1g", f"org.apache.kafka.tools.{name}", *flags.split())
-
-    producing = f"--record-size {RECORD_BYTES} --throughput -1 --command-property batch.size=262144 linger.ms=5"
-    # Each case has its number of records, and a pattern for the records per second in its output. The consumers read
-    # what both producers wrote, because a short turn of Java measures mostly the warm-up of its JVM.
-    cases = [
-        ("produce, franz-go", count, franz_go("produce", count), r"(.+)"),
-        ("produce, Java", count, tool("ProducerPerformance", count, producing), r"([\d.]+) records/sec.*99th"),
-        ("consume, franz-go", 2 * count, franz_go("consume", 2 * count), r"(.+)"),
-        ("consume, Java", 2 * count, tool("ConsumerPerformance", 2 * count, "--timeout 60000"), r", ([\d.]+)$"),
-    ]
-    subprocess.run(franz_go("create", nodes, "file.delete.delay.ms=0", *side.topic_settings), check=True)
-    for case, records, command, pattern in cases:
-        # The pages of the earlier cases would otherwise be written during this one.
-        os.sync()
-        before = side.cpu_seconds()
-        output = subprocess.check_output(command, text=True, timeout=servers.WAIT_LIMIT).strip()
-        yield f"{case}: records/s", float(re.findall(pattern, output)[-1])
-        yield f"{case}: server CPU, s/GB", (side.cpu_seconds() - before) / (records * RECORD_BYTES / 1e9)
+    run(franz_go("create", nodes, "file.delete.delay.ms=0", *side.topic_settings))
+    figures = throughput(side, "produce, franz-go", count, franz_go("produce", count))
+    figures |= java_producer(side, topic, count, "--command-property batch.size=262144 linger.ms=5")
+    # The consumers read what both producers wrote, because a short turn of Java measures mostly its own warm-up.
+    figures |= throughput(side, "consume, franz-go", 2 * count, franz_go("consume", 2 * count))
+    figures |= java_consumer(side, topic, 2 * count)
     os.sync()
-    p99 = subprocess.check_output(franz_go("latency", settings.size(3_000, 100)), timeout=servers.WAIT_LIMIT)
-    yield "one at a time, 1,000/s: p99, us", float(p99)
-    yield "memory of the servers, MiB", sum(one.resident_mib() for one in side.processes)
-    subprocess.run(franz_go("delete", 0), check=True)
+    figures["one at a time, 1,000/s: p99, us"] = float(run(franz_go("latency", settings.size(3_000, 100))))
+    figures["memory of the servers, MiB"] = sum(one.resident_mib() for one in side.processes)
+    run(franz_go("delete", 0))
+    return figures
 
 
 def measure(settings: Settings) -> Table:
-    """The two sides take turns. The first round lets the JVM compile its code, and does not count."""
+    """Large batches, and neither side syncs."""
     yield ["brokers", "case", "Kafka", "Thalweg", "ratio"]
     with load_program() as load:
-        for nodes in (1, 3):
-            figures: dict[str, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
+        for nodes, size in CLUSTERS.items():
             with kafka(nodes) as first, thalweg(settings.binary, nodes) as second:
-                for number in range(settings.size(4, 2)):
-                    for index, side in enumerate((first, second)):
-                        for case, figure in take_turn(settings, load, side, nodes, f"round-{number}"):
-                            figures[case][index].append(figure)
-            for case, both in figures.items():
-                theirs, ours = (median(one[1:]) for one in both)
-                yield [str(nodes), case, theirs, ours, f"{ours / theirs:.2f}" if theirs else ""]
+                turns = (partial(take_turn, settings, load, side, nodes) for side in (first, second))
+                figures = against_warm_peer(settings, *turns)
+            heading = f"Kafka, {size}, large batches. Neither syncs"
+            for case, (theirs, ours) in figures.items():
+                yield [str(nodes), case, theirs, ours, settings.compare(heading, case, theirs, ours)]
+
+
+def turn_with_defaults(settings: Settings, load: Path, side: Side, topic: str) -> Figures:
+    """Writes to 12 partitions and reads them, with the default settings of the clients."""
+    count = settings.size(500_000, 1_000)
+    run(tool(side, "TopicCommand", f"--create --topic {topic} --partitions 12 --config file.delete.delay.ms=0"))
+    figures = java_producer(side, topic, count) | java_consumer(side, topic, count)
+    run([str(load), side.bootstrap, topic, "delete", "0"])
+    return figures
+
+
+def with_defaults(settings: Settings) -> Table:
+    """One broker each. Only Thalweg syncs."""
+    yield ["case", "Kafka", "Thalweg", "ratio"]
+    with load_program() as load, kafka(1) as first, thalweg(settings.binary, 1) as second:
+        turns = (partial(turn_with_defaults, settings, load, side) for side in (first, second))
+        figures = against_warm_peer(settings, *turns)
+    heading = "Kafka, one broker, default settings. Only Thalweg syncs"
+    for case, (theirs, ours) in figures.items():
+        yield [case, theirs, ours, settings.compare(heading, case, theirs, ours)]

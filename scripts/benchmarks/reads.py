@@ -1,48 +1,36 @@
 """The delay of a record at a consumer with Kafka's protocol. Needs Java, Maven and Go."""
 
 import re
-import subprocess
 from statistics import median
 
 import servers
 
 from .common import Settings, Table
-from .kafka_protocol import Side, java, kafka, load_program, thalweg
-
-TURNS = 3
-
-
-def run(command: list[str]) -> str:
-    """Returns the output of a command."""
-    return subprocess.check_output(command, text=True, timeout=servers.WAIT_LIMIT)
-
-
-def kafka_tool(side: Side, name: str, flags: str) -> str:
-    """Returns the output of one of Kafka's tools."""
-    return run(java("1g", f"org.apache.kafka.tools.{name}", "--bootstrap-server", side.bootstrap, *flags.split()))
+from .kafka_protocol import Side, kafka, load_program, run, thalweg, tool
+from .turns import TURNS
 
 
 def end_to_end_ms(side: Side, topic: str, records: int) -> float:
     """Returns the average of Kafka's tool. It writes one record at a time, and reads all partitions."""
     flags = f"--topic {topic} --num-records {records} --producer-acks all --record-size 100"
-    output = kafka_tool(side, "EndToEndLatency", flags)
+    output = run(tool(side, "EndToEndLatency", flags))
     return float(re.findall(r"Avg latency: ([\d.]+)", output)[-1])
 
 
 def many_partitions(settings: Settings) -> Table:
-    """The two sides take turns. The first turn lets the JVM compile its code, and does not count."""
+    """The two sides take turns. The first half of them lets the JVM compile its code, and does not count."""
     yield ["partitions", "Kafka, ms", "Thalweg, ms", "ratio"]
     with kafka(1) as first, thalweg(settings.binary, 1) as second:
         for partitions in (1, settings.size(1_000, 10)):
             topic = f"of-{partitions}"
             for side in (first, second):
-                kafka_tool(side, "TopicCommand", f"--create --topic {topic} --partitions {partitions}")
+                run(tool(side, "TopicCommand", f"--create --topic {topic} --partitions {partitions}"))
                 # TopicCommand refuses settings that Kafka does not have.
                 for setting in side.topic_settings:
-                    kafka_tool(side, "ConfigCommand", f"--alter --topic {topic} --add-config {setting}")
+                    run(tool(side, "ConfigCommand", f"--alter --topic {topic} --add-config {setting}"))
             records = settings.size(3_000, 20)
-            turns = [[end_to_end_ms(side, topic, records) for side in (first, second)] for _ in range(1 + TURNS)]
-            theirs, ours = map(median, zip(*turns[1:], strict=True))
+            turns = [[end_to_end_ms(side, topic, records) for side in (first, second)] for _ in range(2 * TURNS)]
+            theirs, ours = map(median, zip(*turns[TURNS:], strict=True))
             yield [partitions, theirs, ours, f"{ours / theirs:.2f}"]
 
 
