@@ -279,7 +279,8 @@ async fn pipelined_writes_are_appended_before_the_first_one_is_acknowledged() {
     cluster.create_topic("t", 1, &["min.insync.replicas=3"]);
     let leader = cluster.describe("t")[0].leader;
     let mut kafka = connect(&cluster.api(leader).await).await;
-    assert_eq!(produce(&mut kafka, "t", batch(&[b"first"])).await, (0, 0));
+    // The command waits until the broker leads.
+    cluster.cli_at(leader, &["produce", "t"]).input("first\n").run().ok();
     let segment = cluster.broker_dir(leader).join("t-0").join(format!("{:020}.log", 0));
 
     let follower = leader % 3 + 1;

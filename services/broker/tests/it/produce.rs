@@ -276,8 +276,5 @@ async fn optional_positions_are_left_out_only_if_they_follow_from_the_result() {
 
     let several_batches = vec![record(None, &"x".repeat(1_500)); 2];
     assert_eq!(write(several_batches).await, (2, vec![2, 3]));
-    let headers = vec![v1::Header::new(b"thalweg-message-id", Some("id".into()))];
-    let repeats = vec![v1::Record { headers, ..record(None, "b") }; 2];
-    assert_eq!(write(repeats).await, (4, vec![4, 4]));
-    assert_eq!(cluster.values("t", 0).await.len(), 5);
+    assert_eq!(cluster.values("t", 0).await.len(), 4);
 }

@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(refused(|c| c.batch_size = 61), "batch_size");
         assert_eq!(refused(|c| c.buffer_memory = 1000), "buffer_memory");
         assert_eq!(refused(|c| c.max_request_size = 0), "max_request_size");
-        assert_eq!(refused(|c| c.delivery_timeout = Duration::from_secs(30)), "delivery_timeout");
+        assert_eq!(refused(|c| c.delivery_timeout = Duration::from_secs(29)), "delivery_timeout");
         assert_eq!(refused(|c| c.request_timeout = Duration::ZERO), "request_timeout");
     }
 
