@@ -27,14 +27,23 @@ async fn start() -> (Dev, Api) {
     (dev, api)
 }
 
-/// The address of the port for Kafka's protocol.
+/// The address of broker 1 for Kafka's protocol.
 async fn address(api: &Api) -> String {
-    let metadata = api.cluster.clone().metadata(v1::MetadataRequest::default()).await.unwrap().into_inner();
-    metadata.brokers[0].kafka_endpoints[0].clone()
+    address_of(api, 1).await
 }
 
+async fn address_of(api: &Api, broker: i32) -> String {
+    let metadata = api.cluster.clone().metadata(v1::MetadataRequest::default()).await.unwrap().into_inner();
+    metadata.brokers.iter().find(|listed| listed.id == broker).unwrap().kafka_endpoints[0].clone()
+}
+
+/// Connects to broker 1, whichever broker `api` talks to.
 pub async fn connect(api: &Api) -> Kafka {
-    let mut kafka = KafkaConnection::new(TcpStream::connect(address(api).await).await.unwrap());
+    connect_to(api, 1).await
+}
+
+async fn connect_to(api: &Api, broker: i32) -> Kafka {
+    let mut kafka = KafkaConnection::new(TcpStream::connect(address_of(api, broker).await).await.unwrap());
     kafka.before_call = empty_disks;
     kafka
 }

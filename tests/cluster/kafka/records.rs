@@ -1,6 +1,6 @@
 //! Records between the two protocols.
 
-use super::{Kafka, connect, start};
+use super::{Kafka, connect, connect_to, start};
 use crate::harness::{Api, Cluster, Setup, batch, batch_of, eventually, reseal, stamped};
 use bytes::Bytes;
 use kafka_wire::fetch_response::PartitionData;
@@ -278,7 +278,7 @@ async fn pipelined_writes_are_appended_before_the_first_one_is_acknowledged() {
     let mut cluster = Cluster::start_with(setup);
     cluster.create_topic("t", 1, &["min.insync.replicas=3"]);
     let leader = cluster.describe("t")[0].leader;
-    let mut kafka = connect(&cluster.api(leader).await).await;
+    let mut kafka = connect_to(&cluster.api(leader).await, leader).await;
     // The command waits until the broker leads.
     cluster.cli_at(leader, &["produce", "t"]).input("first\n").run().ok();
     let segment = cluster.broker_dir(leader).join("t-0").join(format!("{:020}.log", 0));
