@@ -118,7 +118,7 @@ pub struct ProduceBench {
     #[arg(long, env = "THALWEG_BATCH_SIZE", value_name = "BYTES", default_value_t = 262_144, value_parser = size)]
     pub batch_size: usize,
     /// Milliseconds to wait for more records before a batch is sent
-    #[arg(long, env = "THALWEG_LINGER_MS", value_name = "MS", default_value_t = 5, value_parser = millis)]
+    #[arg(long, env = "THALWEG_LINGER_MS", value_name = "MS", default_value_t = 0, value_parser = millis)]
     pub linger_ms: u64,
     /// Maximum number of unacknowledged batches per partition
     #[arg(long, env = "THALWEG_IN_FLIGHT", value_name = "N", default_value_t = 5)]

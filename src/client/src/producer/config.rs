@@ -57,8 +57,8 @@ pub struct ProducerConfig {
     /// its own batch.
     pub batch_size: usize,
     /// The total size of all batches without an answer, in bytes (`buffer.memory`). Default 32 MiB. A batch
-    /// takes `batch_size` of it as soon as it has one record. So this setting limits how many partitions can
-    /// collect records at the same time.
+    /// takes its full size as soon as it has one record. If keys spread the records over so many partitions that
+    /// two batches for each would not fit, the batches get smaller, down to 16 KiB.
     pub buffer_memory: usize,
     /// The compression of batches (`compression.type`). Default none.
     pub compression: Compression,
@@ -192,6 +192,15 @@ impl ProducerConfig {
     /// The size at which a batch is full, in bytes.
     pub(super) fn effective_batch_size(&self) -> usize {
         self.batch_size.min(self.max_request_size)
+    }
+
+    /// The size of a batch if so many queues share the buffer memory. Each should have room for an open batch and one
+    /// in flight. Otherwise every few records would wait for the answer to a nearly empty batch.
+    pub(super) fn batch_size_among(&self, queues: usize) -> usize {
+        /// Kafka's default. Smaller batches would slow down a partition that gets most of the records.
+        const SMALLEST_SHARE: usize = 16 << 10;
+        let share = self.buffer_memory / queues.max(1) / 2;
+        self.effective_batch_size().min(share.max(SMALLEST_SHARE))
     }
 }
 

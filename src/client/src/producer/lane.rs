@@ -1,15 +1,20 @@
 //! A partition's state in the task that sends it.
 
 use super::batch::Batch;
+use super::delivery::Written;
 use super::error::DeliveryError;
 use super::inbox::LaneOwner;
 use super::queue::PartitionQueue;
-use super::window::{Identity, Window};
+use super::window::{Identity, Item, Window};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::backoff::Backoff;
 use tokio::time::Instant;
+
+/// Without acks, a batch of several records counts as in flight for this long. Otherwise a fast caller would get a
+/// request for every few records. A batch of one record does not count, because its caller may wait for each.
+const IN_FLIGHT_WITHOUT_ACKS: Duration = Duration::from_millis(1);
 
 /// A partition's queue and window. Exactly one task has it: the sender of the partition's leader, or the
 /// dispatcher while the leader is unknown. If the task ends without passing the lane on, the lane's records
@@ -28,6 +33,8 @@ pub(crate) struct Lane {
     /// Whether the lane is in the sender's `lingering` queue. One entry is enough: the linger of a newer
     /// batch ends later, and the lane is checked then anyway.
     pub(crate) in_lingering: bool,
+    /// Until when the last batch without acks counts as in flight.
+    pub(crate) in_flight_until: Option<Instant>,
 }
 
 /// Why a lane is at the dispatcher.
@@ -52,7 +59,15 @@ impl Lane {
             reroute,
             in_ready: false,
             in_lingering: false,
+            in_flight_until: None,
         }
+    }
+
+    /// Reports the batch that was just sent without acks as delivered.
+    pub(crate) fn sent_without_acks(&mut self, now: Instant) {
+        let has_several_records = self.window.batches_mut().any(|batch| batch.count() > 1);
+        self.in_flight_until = has_several_records.then(|| now + IN_FLIGHT_WITHOUT_ACKS);
+        self.deliver(Written::UNKNOWN);
     }
 
     pub(crate) fn failed(&mut self, why: impl Into<Arc<str>>, code: Option<ErrorCode>) {

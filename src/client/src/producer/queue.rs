@@ -40,6 +40,8 @@ pub(crate) struct QueueState {
     ready: VecDeque<Batch>,
     /// The size of records without a key since the sticky partition last changed, in bytes.
     pub(crate) sticky_bytes: usize,
+    /// Whether a record has ever opened a batch here without following the sticky partition, for example by its key.
+    pub(crate) is_addressed: bool,
     pub(crate) owner: LaneOwner,
     /// Why the queue accepts no more records, if it is closed.
     closed: Option<DeliveryError>,
@@ -96,6 +98,7 @@ impl PartitionQueue {
             open: None,
             ready: VecDeque::new(),
             sticky_bytes: 0,
+            is_addressed: false,
             owner: LaneOwner::Unused,
             closed: None,
         };

@@ -268,13 +268,17 @@ impl Shared {
                     delivery
                 }
                 Ok(None) => {
-                    self.open_batch(queue, &mut state, size, reserved)?;
+                    if !sticky && !std::mem::replace(&mut state.is_addressed, true) {
+                        self.topics.count_addressed_queue();
+                    }
+                    let limit = self.config.batch_size_among(self.topics.concurrent_queues());
+                    self.open_batch(queue, &mut state, size, limit, reserved)?;
                     let appended = state.append(record, timestamp, callback);
                     let delivery = appended.ok().flatten().expect("a new batch takes its first record");
                     if let Some(span) = span {
                         state.trace(span);
                     }
-                    state.close_full(self.config.effective_batch_size());
+                    state.close_full(limit);
                     state.signal_new_batch();
                     delivery
                 }
@@ -292,19 +296,20 @@ impl Shared {
         })
     }
 
-    /// Opens a batch with room for at least `size` bytes.
+    /// Opens a batch of `limit` bytes, or of `size` bytes if its first record needs more.
     #[cold]
     fn open_batch(
         self: &Arc<Shared>,
         queue: &Arc<PartitionQueue>,
         state: &mut QueueState,
         size: usize,
+        limit: usize,
         reserved: &mut Option<Reserved>,
     ) -> Result<(), Obstacle> {
         if self.closing.is_cancelled() {
             return Err(Obstacle::Final(SendError::Closed));
         }
-        let bytes = size.max(self.config.effective_batch_size());
+        let bytes = size.max(limit);
         if bytes > self.memory.total() {
             return Err(too_large(bytes, self.memory.total()));
         }
@@ -313,7 +318,6 @@ impl Shared {
             None => self.memory.try_reserve(bytes).ok_or(Obstacle::Memory(bytes))?,
         };
         let batch = BatchState::new(queue.topic.clone(), queue.partition);
-        let limit = self.config.effective_batch_size();
         let builder = BatchBuilder::with_buffer(self.config.compression, limit, self.memory.buffer(bytes));
         self.add_batch(queue, state, (builder, batch, reserved))
     }

@@ -333,7 +333,7 @@ impl Sender {
                 self.sent.push_back(Sent { correlation, slot, bytes: size, at: now });
                 self.sent_bytes += size;
             } else {
-                lane.deliver(Written::UNKNOWN);
+                lane.sent_without_acks(now);
             }
             self.next_correlation += 1;
             self.make_ready(slot);
@@ -451,7 +451,8 @@ fn next_batch(
         let entry = match lane.window.resend() {
             Some(entry) => entry,
             None => {
-                let idle = lane.window.is_idle();
+                let in_flight_until = lane.in_flight_until.filter(|until| *until > now);
+                let idle = lane.window.is_idle() && in_flight_until.is_none();
                 let mut queue = lane.queue.lock();
                 if shared.transactional_id.is_some() {
                     // Check this first. A transaction gets its epoch before its batches are released.
@@ -469,7 +470,7 @@ fn next_batch(
                 match drained {
                     Drained::Batch(batch) => lane.window.send_new(batch, identity),
                     Drained::Wait(due) => return Drained::Wait(due),
-                    Drained::Busy => return Drained::Busy,
+                    Drained::Busy => return in_flight_until.map_or(Drained::Busy, Drained::Wait),
                     Drained::Empty => return Drained::Empty,
                 }
             }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rand::Rng;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use thalweg_core::{PartitionId, TopicId, TopicName};
 
 /// The queues of one topic.
@@ -31,6 +31,8 @@ pub(crate) struct Topics {
     /// The last used topic. Most programs send to the same topic many times.
     last: ArcSwapOption<TopicQueues>,
     writing: Mutex<()>,
+    /// The number of queues with [`QueueState::is_addressed`].
+    addressed_queues: AtomicUsize,
 }
 
 impl Topics {
@@ -100,6 +102,17 @@ impl Topics {
                 partitions: metadata.partitions.len(),
             });
         }
+    }
+
+    /// Called once for each queue that gets [`QueueState::is_addressed`].
+    pub(crate) fn count_addressed_queue(&self) {
+        self.addressed_queues.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// About how many queues collect records at the same time. Records without a key need one for each topic. The
+    /// number never falls.
+    pub(crate) fn concurrent_queues(&self) -> usize {
+        self.addressed_queues.load(Ordering::Relaxed).max(self.all.load().len())
     }
 
     pub(crate) fn names(&self) -> Vec<TopicName> {

@@ -1,6 +1,7 @@
 //! Tests of the producer, with faults of the leader.
 
 use super::cluster::{Cluster, Fault, TOPIC};
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -370,6 +371,51 @@ async fn without_acks_offsets_are_unknown_and_close_loses_nothing() {
         assert_eq!(delivery.await.unwrap().offset, Offset::NONE);
     }
     assert_eq!(cluster.lock().logs[0].values().len(), 300);
+}
+
+#[tokio::test]
+async fn without_acks_only_a_record_after_a_burst_waits() {
+    /// Whether the record is sent while the clock stands still.
+    async fn is_sent(delivery: &mut Delivery) -> bool {
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+        delivery.now_or_never().is_some_and(|outcome| outcome.is_ok())
+    }
+
+    let cluster = Cluster::start(1).await;
+    let producer = cluster.client().await.producer(ProducerConfig::default().acks(Acks::None)).await.unwrap();
+    send_all(&producer, 1).await.remove(0).await.unwrap();
+    tokio::time::pause();
+    assert!(is_sent(&mut send_all(&producer, 1).await[0]).await);
+    assert!(is_sent(&mut send_all(&producer, 2).await[1]).await);
+
+    let mut after_burst = send_all(&producer, 1).await.remove(0);
+    assert!(!is_sent(&mut after_burst).await);
+    tokio::time::advance(Duration::from_millis(2)).await;
+    assert!(is_sent(&mut after_burst).await);
+    assert!(is_sent(&mut send_all(&producer, 1).await[0]).await);
+}
+
+#[tokio::test]
+async fn the_default_buffer_has_room_for_a_batch_of_each_of_many_partitions() {
+    const PARTITIONS: usize = 200;
+    let cluster = Cluster::start(PARTITIONS).await;
+    let config = ProducerConfig::default().linger(Duration::from_secs(60));
+    let producer = cluster.client().await.producer(config).await.unwrap();
+    let record = |partition| ProducerRecord { partition: Some(partition), ..ProducerRecord::new(TOPIC) };
+    // The first batches are opened while the producer knows of few partitions.
+    for partition in (0..).take(PARTITIONS) {
+        drop(producer.send(record(partition)).await.unwrap());
+    }
+    producer.flush().await.unwrap();
+
+    let requests_before = cluster.lock().requests;
+    for partition in (0..).take(PARTITIONS).cycle().take(10 * PARTITIONS) {
+        drop(producer.try_send(record(partition)).unwrap());
+    }
+    producer.flush().await.unwrap();
+    assert_eq!(cluster.lock().requests - requests_before, PARTITIONS);
 }
 
 #[tokio::test]

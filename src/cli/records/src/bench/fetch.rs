@@ -161,7 +161,7 @@ async fn fill(client: &Client, args: &FetchBench, topic: &BenchTopic) -> Result<
         compression: args.compression,
         rate: None,
         batch_size: 262_144,
-        linger_ms: 5,
+        linger_ms: 0,
         in_flight: 5,
         buffer_memory: 32 << 20,
         producers: 1,
