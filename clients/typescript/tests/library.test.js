@@ -40,6 +40,13 @@ test("a flush ends the linger of a batch behind another one", { timeout: 60_000 
   await producer.flush();
 });
 
+test("an idle producer sends without a timer", { timeout: 60_000 }, async ({ mock }) => {
+  const producer = client.producer(topic);
+  await producer.send({ value: "first", partition: 0 });
+  mock.timers.enable({ apis: ["setTimeout"] });
+  for (const offset of [1, 2, 3]) assert.equal((await producer.send({ value: "x", partition: 0 })).offset, offset);
+});
+
 test("records that are sent together get their own offsets", async () => {
   const producer = client.producer(topic);
   await producer.send({ value: "first", partition: 0 });
