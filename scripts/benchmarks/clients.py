@@ -65,3 +65,14 @@ def lingers(settings: Settings) -> Table:
             sides = [partial(turn, command, one) for one in (fixed, options)]
             with_fixed, with_default = alternate(settings, sides)["rate"]
             yield [library, case, linger_ms, with_fixed, with_default, f"{with_default / with_fixed:.2f}"]
+
+    def rust_turn(flags: str, _topic: str) -> Figures:
+        with servers.dev(settings.binary) as cluster:
+            sizes = f"--record-size {RECORD_BYTES} --partitions {PARTITIONS} --seconds {settings.seconds}"
+            return {"rate": cluster.json(f"bench produce {sizes} {flags}")["records_per_second"]}
+
+    # The default of the Rust SDK is a linger of 0, so its single records need no comparison.
+    for case, flags in [("bulk", ""), ("bulk without acks", "--acks 0")]:
+        sides = [partial(rust_turn, one) for one in (f"{flags} --linger-ms 5", flags)]
+        with_fixed, with_default = alternate(settings, sides)["rate"]
+        yield ["rust", case, 5, with_fixed, with_default, f"{with_default / with_fixed:.2f}"]
