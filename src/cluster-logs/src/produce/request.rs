@@ -52,14 +52,19 @@ impl ProduceOptions {
         check_delay_and_condition(request, acks)?;
         Ok(ProduceOptions {
             acks,
-            timeout: match request.timeout_ms {
-                0 => DEFAULT_TIMEOUT,
-                ms => Duration::from_millis(ms.into()),
-            },
+            timeout: timeout_of(request),
             compression: compression(request.compression)?,
             producer: producer(request)?,
             fail_on_any_error: request.fail_on_any_error,
         })
+    }
+}
+
+/// How long to wait for the acks of a request that may not be checked yet.
+pub fn timeout_of(request: &v1::ProduceRequest) -> Duration {
+    match request.timeout_ms {
+        ms @ 1..=MAX_TIMEOUT_MS => Duration::from_millis(ms.into()),
+        _ => DEFAULT_TIMEOUT,
     }
 }
 

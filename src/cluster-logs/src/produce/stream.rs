@@ -18,7 +18,7 @@ use super::delay_headers::running::{Finished, HeaderWrites};
 use super::delayed;
 use super::fence::Writer;
 use super::join_queue::{Answered, JoinQueue, Key, Waiting};
-use super::request::{Acks, DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
+use super::request::{Acks, has_no_answer, timeout_of};
 use super::stream_commit::{StreamCommits, next_is_unread, too_early};
 use super::transactional::transaction_of;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, ValidRequest, weight, yield_to_transport};
@@ -569,7 +569,7 @@ impl From<Result<AppendedRequest, ApiError>> for Outcome {
 
 /// When the time of a request is over that begins now.
 fn time_limit(request: &v1::ProduceRequest) -> Instant {
-    Instant::now() + ProduceOptions::of(request).map_or(DEFAULT_TIMEOUT, |options| options.timeout)
+    Instant::now() + timeout_of(request)
 }
 
 /// The first message of a stream.

@@ -4,7 +4,7 @@ use super::admission::{self, Refusal, Validated};
 use super::delay_headers::request::{self as with_headers, has_delay_headers};
 use super::fence::Writer;
 use super::join_span::JoinSpan;
-use super::request::{DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
+use super::request::{has_no_answer, timeout_of};
 use super::transactional::transaction_of;
 use super::{AppendedRequest, Appender, ValidRequest, weight};
 use crate::local::acks::{timed_out, wait_for_acks};
@@ -95,8 +95,7 @@ async fn append(
         Writer::Client(access) => admission::validate_request(writes, access, &request).await?,
         Writer::Coordinator(_) => Validated::NO_USER_RECORDS,
     };
-    let until =
-        Instant::now() + ProduceOptions::of(&request).map_or(DEFAULT_TIMEOUT, |options| options.timeout);
+    let until = Instant::now() + timeout_of(&request);
     let until = deadline.map_or(until, |deadline| until.min(deadline));
     let transaction = transaction_of(&request);
     let request = ValidRequest { request, validated, trace: caller };
