@@ -1,7 +1,7 @@
 //! The codec of all calls: prost, with buffers for messages of up to a megabyte.
 //!
-//! tonic's default codec grows an 8 KiB buffer step by step and passes it to HTTP/2 at 32 KiB, so a batch of
-//! 1 MiB is copied several times. This codec passes a buffer on when it has the size of a frame.
+//! tonic's default codec grows its buffer step by step, so a large batch is copied several times. This codec
+//! makes room for the whole message first.
 //!
 //! Before a message is decoded, its repeated fields are counted; see [`scan`].
 
@@ -9,13 +9,14 @@ use crate::scan;
 use bytes::{Buf, Bytes};
 use std::marker::PhantomData;
 use tonic::Status;
-use tonic::codec::{BufferSettings, Codec as TonicCodec, DecodeBuf, Decoder as TonicDecoder};
-use tonic_prost::ProstEncoder;
+use tonic::codec::{BufferSettings, DecodeBuf, EncodeBuf};
+use tonic::codec::{Codec as TonicCodec, Decoder as TonicDecoder, Encoder as TonicEncoder};
 
-/// The initial size of an encode buffer, in bytes. Small, because every stream has one.
-const BUFFER_SIZE: usize = 8 * 1024;
-/// The number of encoded bytes that are collected before they are passed to HTTP/2: the size of a frame.
-const YIELD_THRESHOLD: usize = 256 * 1024;
+/// The initial size of a buffer, in bytes. Small, because every call allocates two.
+const BUFFER_SIZE: usize = 1024;
+/// The number of encoded bytes that are collected before they are passed to HTTP/2. A large message thus gets its own
+/// buffer and its own frame, and the receiver can use it without a copy.
+const YIELD_THRESHOLD: usize = 64 * 1024;
 
 /// Encodes messages of type `T` and decodes messages of type `U`.
 #[derive(Debug, Clone)]
@@ -38,15 +39,35 @@ where
 {
     type Encode = T;
     type Decode = U;
-    type Encoder = ProstEncoder<T>;
+    type Encoder = Encoder<T>;
     type Decoder = Decoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::new(settings())
+        Encoder(PhantomData)
     }
 
     fn decoder(&mut self) -> Self::Decoder {
         Decoder(PhantomData)
+    }
+}
+
+/// Encodes messages of type `T`.
+#[derive(Debug)]
+pub struct Encoder<T>(PhantomData<T>);
+
+impl<T: prost::Message> TonicEncoder for Encoder<T> {
+    type Item = T;
+    type Error = Status;
+
+    fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        // Otherwise the first field after a batch would move the batch to a larger buffer.
+        buffer.reserve(message.encoded_len());
+        message.encode_raw(buffer);
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        settings()
     }
 }
 
@@ -83,11 +104,11 @@ impl<T> Default for Undecoded<T> {
 impl<T: prost::Message + Send + 'static> TonicCodec for Undecoded<T> {
     type Encode = T;
     type Decode = Bytes;
-    type Encoder = ProstEncoder<T>;
+    type Encoder = Encoder<T>;
     type Decoder = Self;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::new(settings())
+        Encoder(PhantomData)
     }
 
     fn decoder(&mut self) -> Self {

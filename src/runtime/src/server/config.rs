@@ -8,8 +8,9 @@ pub const DEFAULT_STREAM_WINDOW: u32 = 8 << 20;
 pub const DEFAULT_CONNECTION_WINDOW: u32 = 32 << 20;
 /// The total of all connections' windows of a server: 1 GiB.
 pub const DEFAULT_RECEIVE_WINDOW_BUDGET: u64 = 1 << 30;
-/// The largest accepted HTTP/2 frame: 256 KiB. With larger frames, a batch can delay a heartbeat.
-pub const DEFAULT_MAX_FRAME_SIZE: u32 = 256 << 10;
+/// The largest accepted HTTP/2 frame: 260 KiB. A request with a full batch of the Rust SDK fits, and is then used without
+/// a copy. With much larger frames, a batch can delay a heartbeat.
+pub const DEFAULT_MAX_FRAME_SIZE: u32 = 260 << 10;
 /// The idle time after which a connection is pinged. A machine that fails does not close its connections, and
 /// its group members are kept until the ping detects the failure.
 pub const DEFAULT_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
