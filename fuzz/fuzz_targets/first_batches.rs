@@ -9,7 +9,7 @@ use std::io::IoSlice;
 use std::path::Path;
 use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
 use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Timestamp};
+use thalweg_core::{crc32c, LeaderEpoch, Timestamp};
 use thalweg_log::storage::{OpenMode, SimStorage, Storage};
 
 const FILES: [(&str, &[u8]); 3] = [
@@ -31,7 +31,7 @@ fuzz_target!(|data: &[u8]| {
 
     // With the right checksum, the fuzzer gets to the entries.
     for (path, magic) in FILES {
-        let bytes = [magic, &crc32c::crc32c(data).to_be_bytes()[..], data].concat();
+        let bytes = [magic, &crc32c::of(data).to_be_bytes()[..], data].concat();
         let file = sim.open(Path::new(path), OpenMode::Truncate).expect("the disk has no faults");
         file.write_all_at(&mut [IoSlice::new(&bytes)], 0).expect("the disk has no faults");
     }

@@ -9,6 +9,7 @@ pub mod backoff;
 pub mod batch;
 pub mod compression;
 pub mod config;
+pub mod crc32c;
 pub mod delay;
 pub mod error;
 pub mod follower_reads;

@@ -10,6 +10,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use std::io::Read;
 use std::sync::LazyLock;
+use thalweg_core::crc32c;
 use tonic::body::Body;
 
 /// The path, the type and the content of each file.
@@ -48,7 +49,7 @@ pub(crate) fn answer(request: &Request<()>) -> Option<Response<Body>> {
     {
         (response, bytes) = (response.header(CONTENT_ENCODING, "gzip"), compressed.clone());
     }
-    let tag = HeaderValue::try_from(format!("\"{:x}-{:x}\"", bytes.len(), crc32c::crc32c(&bytes))).ok()?;
+    let tag = HeaderValue::try_from(format!("\"{:x}-{:x}\"", bytes.len(), crc32c::of(&bytes))).ok()?;
     let response = response.header(ETAG, &tag).header(VARY, ACCEPT_ENCODING);
     match request.headers().get(IF_NONE_MATCH) == Some(&tag) {
         true => response.status(StatusCode::NOT_MODIFIED).body(Body::empty()).ok(),

@@ -11,6 +11,7 @@ use flate2::read::{ZlibDecoder, ZlibEncoder};
 use http::header::{COOKIE, ORIGIN};
 use http::{HeaderMap, HeaderValue};
 use std::io::Read;
+use thalweg_core::crc32c;
 
 /// The most characters in one part.
 const PART_LEN: usize = 2_800;
@@ -28,7 +29,7 @@ pub(crate) struct Cookie {
 
 impl Cookie {
     pub(crate) fn of(cluster_id: &str) -> Cookie {
-        Cookie { name: format!("thalweg-{:x}", crc32c::crc32c(cluster_id.as_bytes())) }
+        Cookie { name: format!("thalweg-{:x}", crc32c::of(cluster_id.as_bytes())) }
     }
 
     fn name_of(&self, part: usize) -> String {
@@ -114,7 +115,7 @@ mod tests {
     #[test]
     fn a_token_of_any_size_comes_back_within_the_limits_of_browsers_and_nginx() {
         let hex = |seed: u32| {
-            format!("{:08x}", crc32c::crc32c(seed.wrapping_mul(2_654_435_761).to_string().as_bytes()))
+            format!("{:08x}", crc32c::of(seed.wrapping_mul(2_654_435_761).to_string().as_bytes()))
         };
         let group = |at: u32| {
             format!("\"{}-{}-{}-{}\",", hex(4 * at), hex(4 * at + 1), hex(4 * at + 2), hex(4 * at + 3))

@@ -8,6 +8,7 @@ use crate::upstream::Upstream;
 use bytes::Bytes;
 use http::HeaderMap;
 use thalweg_core::ErrorCode;
+use thalweg_core::crc32c;
 use thalweg_core::message_id::{self, ID_HEADER};
 use thalweg_core::partitioner::{murmur2, partition_for_key};
 use thalweg_proto::v1::produce_request::Payload;
@@ -109,7 +110,7 @@ fn shortened(key: &[u8]) -> String {
     match str::from_utf8(key) {
         Ok(text) if text.len() <= MAX_PLAIN_BYTES => text.to_owned(),
         _ => {
-            let hashes = format!("{:08x}{:08x}", crc32c::crc32c(key), murmur2(key));
+            let hashes = format!("{:08x}{:08x}", crc32c::of(key), murmur2(key));
             let start = key.escape_ascii().take(MAX_PLAIN_BYTES - hashes.len());
             start.map(char::from).chain(hashes.chars()).collect()
         }

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
-use thalweg_core::{ErrorCode, TopicId, TopicName};
+use thalweg_core::{ErrorCode, TopicId, TopicName, crc32c};
 use thalweg_proto::{ApiError, v1};
 
 /// The most topics that one Metadata request creates. The client asks again for the others.
@@ -126,7 +126,7 @@ pub(crate) fn text(value: &str) -> Option<StrBytes> {
 /// The broker that clients call for a group or a transactional id. Any broker can serve it. This choice spreads the groups, and
 /// changes only for those of a broker that comes or goes.
 fn broker_of<'a>(live: &'a [MetadataResponseBroker], group: &str) -> Option<&'a MetadataResponseBroker> {
-    let group = u64::from(crc32c::crc32c(group.as_bytes()));
+    let group = u64::from(crc32c::of(group.as_bytes()));
     live.iter().max_by_key(|broker| {
         // A checksum alone is linear, and would prefer some brokers.
         let mixed =

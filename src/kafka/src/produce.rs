@@ -19,7 +19,7 @@ use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::{BatchError, BatchHeader, check_crc};
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
-use thalweg_core::{ErrorCode, ProducerId, Sequence};
+use thalweg_core::{ErrorCode, ProducerId, Sequence, crc32c};
 use thalweg_proto::ApiError;
 
 /// Where a batch has the number of its format.
@@ -139,7 +139,7 @@ impl RefusedPartitions {
 
     /// A hash stands for the topic, because a name that does not exist can be long.
     fn key(topic: &[u8], partition: i32) -> (u32, i32) {
-        (crc32c::crc32c(topic), partition)
+        (crc32c::of(topic), partition)
     }
 
     /// The producer and the first sequence of a batch.

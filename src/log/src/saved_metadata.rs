@@ -7,6 +7,7 @@
 use crate::state_file::{self, StateFileError};
 use crate::storage::Storage;
 use std::path::{Path, PathBuf};
+use thalweg_core::crc32c;
 
 /// The name of the file in each data directory.
 pub const SAVED_METADATA: &str = "cluster-metadata.image";
@@ -23,7 +24,7 @@ pub fn read_saved_metadata(storage: &dyn Storage, dirs: &[PathBuf]) -> Vec<Vec<u
     let read = |dir: &PathBuf| match state_file::read_up_to(storage, &dir.join(SAVED_METADATA), MAX_BYTES) {
         Ok(None) => None,
         Ok(Some(bytes)) => match bytes.split_first_chunk::<CHECKSUM_BYTES>() {
-            Some((checksum, metadata)) if u32::from_be_bytes(*checksum) == crc32c::crc32c(metadata) => {
+            Some((checksum, metadata)) if u32::from_be_bytes(*checksum) == crc32c::of(metadata) => {
                 Some(metadata.to_vec())
             }
             _ => {
@@ -41,7 +42,7 @@ pub fn read_saved_metadata(storage: &dyn Storage, dirs: &[PathBuf]) -> Vec<Vec<u
 
 /// Replaces the copy in a data directory. The file is stable when this returns.
 pub(crate) fn write(storage: &dyn Storage, dir: &Path, metadata: &[u8]) -> Result<(), StateFileError> {
-    let mut bytes = crc32c::crc32c(metadata).to_be_bytes().to_vec();
+    let mut bytes = crc32c::of(metadata).to_be_bytes().to_vec();
     bytes.extend_from_slice(metadata);
     state_file::replace(storage, &dir.join(SAVED_METADATA), &bytes)
 }

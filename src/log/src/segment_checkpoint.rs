@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{Offset, PartitionId, TopicId};
+use thalweg_core::{Offset, PartitionId, TopicId, crc32c};
 
 /// Bytes of the magic and the checksum.
 const HEADER_BYTES: usize = 8;
@@ -139,13 +139,13 @@ fn encode<E: SegmentEntry>(entries: &[(Owner, E)]) -> Vec<u8> {
         body.extend_from_slice(&partition.get().to_be_bytes());
         entry.encode(&mut body);
     }
-    [&E::MAGIC[..], &crc32c::crc32c(&body).to_be_bytes()[..], &body[..]].concat()
+    [&E::MAGIC[..], &crc32c::of(&body).to_be_bytes()[..], &body[..]].concat()
 }
 
 /// `None` if the bytes are damaged or have another format.
 fn decode<E: SegmentEntry>(bytes: &[u8]) -> Option<Vec<(Owner, E)>> {
     let (crc, body) = bytes.strip_prefix(&E::MAGIC)?.split_first_chunk()?;
-    if u32::from_be_bytes(*crc) != crc32c::crc32c(body) {
+    if u32::from_be_bytes(*crc) != crc32c::of(body) {
         return None;
     }
     let entries: Vec<(Owner, E)> =
@@ -169,7 +169,7 @@ mod tests {
 
     /// Whether the entries in `body` are refused, or encode to the same bytes.
     fn is_refused_or_same<E: SegmentEntry>(body: &[u8]) -> bool {
-        let bytes = [&E::MAGIC[..], &crc32c::crc32c(body).to_be_bytes()[..], body].concat();
+        let bytes = [&E::MAGIC[..], &crc32c::of(body).to_be_bytes()[..], body].concat();
         decode::<E>(&bytes).is_none_or(|entries| encode(&entries) == bytes)
     }
 

@@ -5,7 +5,7 @@ use crate::encoding::{Extent, decode_list, encode_list};
 use bytes::{Buf, BufMut, Bytes};
 use std::ops::Range;
 use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_core::{Offset, Timestamp, crc32c};
 
 /// The maximum size of a block, unless it is a single batch.
 pub const BLOCK_BYTES: usize = 64 << 10;
@@ -51,7 +51,7 @@ impl BlockTable {
             block_bytes += batch.bytes.len();
             block.end = batch.header.next_offset();
             block.prefix_len += batch.bytes.len() as u32;
-            block.prefix_crc = crc32c::crc32c_append(block.prefix_crc, batch.bytes);
+            block.prefix_crc = crc32c::append(block.prefix_crc, batch.bytes);
             if !batch.header.attributes.is_control() {
                 block.max_timestamp = block.max_timestamp.max(batch.header.max_timestamp);
             }
@@ -128,7 +128,7 @@ impl BlockTable {
         // A CRC is linear, so the contribution of the earlier bytes can be subtracted.
         let earlier_crc = match earlier {
             [] => 0,
-            _ => crc32c::crc32c_combine(before.prefix_crc, 0, len as usize),
+            _ => crc32c::combine(before.prefix_crc, 0, len.into()),
         };
         (before.end..last.end, Extent { position, len, crc: last.prefix_crc ^ earlier_crc })
     }

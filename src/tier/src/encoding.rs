@@ -4,6 +4,7 @@ use crate::TierError;
 use bytes::{Buf, BufMut, Bytes};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
+use thalweg_core::crc32c;
 
 /// The most bytes that are read from the store at once.
 pub const MAX_BYTES: usize = 256 << 20;
@@ -44,7 +45,7 @@ impl Extent {
         let range = self.position..self.position + u64::from(self.len);
         let is_cut_off = |size: u64| size <= self.position;
         match store.get_range(key, range).await.map_err(|error| TierError::of_store(key, error)) {
-            Ok(bytes) if bytes.len() == self.len as usize && crc32c::crc32c(&bytes) == self.crc => Ok(bytes),
+            Ok(bytes) if bytes.len() == self.len as usize && crc32c::of(&bytes) == self.crc => Ok(bytes),
             Ok(_) => Err(TierError::Damaged(key.clone())),
             // A range behind the end of an object has no error of its own.
             Err(TierError::Unavailable(_))
@@ -116,5 +117,5 @@ pub async fn get_checked<T>(
 }
 
 fn checksum(key: &Path, bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(key.as_ref().as_bytes()), bytes)
+    crc32c::append(crc32c::of(key.as_ref().as_bytes()), bytes)
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
 use std::time::Duration;
+use thalweg_core::crc32c;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -61,7 +62,7 @@ impl<'a> ObjectWriter<'a> {
             Ok(len) if bytes.len() <= MAX_BYTES => len,
             _ => return Ok(None),
         };
-        let extent = Extent { position: self.len, len, crc: crc32c::crc32c(&bytes) };
+        let extent = Extent { position: self.len, len, crc: crc32c::of(&bytes) };
         while !bytes.is_empty() {
             let room = PART_BYTES - (self.len % PART_BYTES as u64) as usize;
             let piece = bytes.split_to(room.min(bytes.len()));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use thalweg_core::{Timestamp, TopicId};
+use thalweg_core::{Timestamp, TopicId, crc32c};
 
 /// Names one copy in the store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +72,7 @@ impl SavedCopy {
 
     /// Whether the copy has this content.
     pub fn has(&self, content: &[u8]) -> bool {
-        self.checksum == crc32c::crc32c(content)
+        self.checksum == crc32c::of(content)
     }
 
     /// Writes a copy under a new key, and returns the key.
@@ -83,7 +83,7 @@ impl SavedCopy {
         written: Timestamp,
         content: Vec<u8>,
     ) -> Result<Path, TierError> {
-        let name = format!("{:020}-{registry}-{:08x}", written.as_millis().max(0), crc32c::crc32c(&content));
+        let name = format!("{:020}-{registry}-{:08x}", written.as_millis().max(0), crc32c::of(&content));
         let key = folder(owner).join(name);
         put_checked(store, &key, content).await?;
         Ok(key)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thalweg_core::config::Overrides;
 use thalweg_core::metadata::limits::MAX_PARTITIONS_PER_TOPIC;
-use thalweg_core::{Timestamp, TopicId, TopicName};
+use thalweg_core::{Timestamp, TopicId, TopicName, crc32c};
 
 /// How many objects of a deleted topic are listed before they are deleted.
 const PURGE_AT_ONCE: usize = 1_000;
@@ -59,7 +59,7 @@ pub struct SavedOffset {
 impl SavedTopic {
     /// A checksum, to notice changes.
     pub fn checksum(&self) -> u32 {
-        crc32c::crc32c(&self.encode())
+        crc32c::of(&self.encode())
     }
 
     fn encode(&self) -> Vec<u8> {

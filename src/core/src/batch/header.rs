@@ -2,7 +2,7 @@
 
 use super::BatchError;
 use crate::compression::Compression;
-use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, crc32c};
 
 /// The length of the header, in bytes.
 pub const HEADER_LEN: usize = 61;
@@ -227,7 +227,7 @@ fn field<const N: usize>(header: &[u8; HEADER_LEN], at: usize) -> [u8; N] {
 
 /// The checksum of a batch: the CRC-32C of everything from the attributes on.
 pub fn crc_of(header: &[u8; HEADER_LEN], body: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&header[CRC_START..]), body)
+    crc32c::append(crc32c::of(&header[CRC_START..]), body)
 }
 
 /// Writes the header into the first 61 bytes of `batch`, with the correct length and checksum. These two
@@ -236,7 +236,7 @@ pub(super) fn seal(batch: &mut [u8], mut header: BatchHeader) -> BatchHeader {
     header.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD)
         .expect("a batch is bounded far below 2 GiB by max.message.bytes");
     batch[..HEADER_LEN].copy_from_slice(&header.encode());
-    header.crc = crc32c::crc32c(&batch[CRC_START..]);
+    header.crc = crc32c::of(&batch[CRC_START..]);
     batch[CRC_AT..CRC_START].copy_from_slice(&header.crc.to_be_bytes());
     header
 }
@@ -245,7 +245,7 @@ pub(super) fn seal(batch: &mut [u8], mut header: BatchHeader) -> BatchHeader {
 pub fn check_crc(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse(batch)?;
     check_size(&header, batch)?;
-    let actual = crc32c::crc32c(&batch[CRC_START..]);
+    let actual = crc32c::of(&batch[CRC_START..]);
     if actual != header.crc {
         return Err(BatchError::Crc { expected: header.crc, actual });
     }

@@ -4,6 +4,7 @@ use super::TimeRange;
 use super::waiting::MAX_DUE;
 use crate::Timestamp;
 use crate::batch::Header;
+use crate::crc32c;
 use crate::units::parse_duration;
 
 /// The header with a delay: milliseconds, or a number with a unit.
@@ -159,5 +160,5 @@ pub(super) fn id_hash(id: &[u8]) -> u32 {
             && index.iter().all(u8::is_ascii_digit)
             && prefix[..16].iter().all(u8::is_ascii_hexdigit)
     });
-    crc32c::crc32c(if is_generated { &id[..(id.len() - 2).max(PREFIX_LEN)] } else { id })
+    crc32c::of(if is_generated { &id[..(id.len() - 2).max(PREFIX_LEN)] } else { id })
 }

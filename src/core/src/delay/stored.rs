@@ -15,9 +15,8 @@ use super::waiting::MAX_DUE;
 use super::{Delivery, IdDigest, Place, Target};
 use crate::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp, RecordView};
 use crate::compression::Compression;
-use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId};
+use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId, crc32c};
 use bytes::{Buf, BufMut, Bytes};
-use crc32c::crc32c_append;
 
 const WAITING: u8 = 1;
 const DELIVERY: u8 = 2;
@@ -65,7 +64,7 @@ impl Fingerprint {
     pub fn of<'a>(first: Sequence, records: impl Iterator<Item = RecordView<'a>>) -> Fingerprint {
         let add = |checksum, bytes: Option<&[u8]>| {
             let length = bytes.map_or(u64::MAX, |bytes| bytes.len() as u64);
-            crc32c_append(crc32c_append(checksum, &length.to_be_bytes()), bytes.unwrap_or_default())
+            crc32c::append(crc32c::append(checksum, &length.to_be_bytes()), bytes.unwrap_or_default())
         };
         let checksum = records.fold(0, |checksum, record| {
             let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);

@@ -9,6 +9,7 @@ use super::partition::{Partition, Step};
 use super::runs::{Run, State};
 use super::state::{Queue, Time};
 use crate::TopicId;
+use crate::crc32c;
 use crate::group::assignor::TopicIdPartition;
 use crate::planted::{Bug, planted};
 use std::ops::Range;
@@ -39,8 +40,8 @@ pub enum Fate {
 pub fn letter_checksum(parts: &[Option<&[u8]>]) -> u32 {
     parts.iter().fold(0, |checksum, part| {
         let length = part.map_or(u64::MAX, |bytes| bytes.len() as u64);
-        let with_length = crc32c::crc32c_append(checksum, &length.to_be_bytes());
-        crc32c::crc32c_append(with_length, part.unwrap_or_default())
+        let with_length = crc32c::append(checksum, &length.to_be_bytes());
+        crc32c::append(with_length, part.unwrap_or_default())
     })
 }
 

@@ -20,7 +20,7 @@ use thalweg_cluster_logs::api::millis;
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::group::ids::MAX_ID_LEN;
 use thalweg_core::group::{Attempt, MemberEpoch};
-use thalweg_core::{PartitionId, Timestamp, TopicId};
+use thalweg_core::{PartitionId, Timestamp, TopicId, crc32c};
 use thalweg_proto::{ApiError, v1};
 
 /// The most bytes of a cursor.
@@ -260,8 +260,8 @@ fn checksum(group: &str, member: &str, rest: &[u8]) -> u32 {
     let mut sum = 0;
     // Include the lengths, so that two different pairs of ids never give the same bytes.
     for part in [group.as_bytes(), member.as_bytes(), rest] {
-        sum = crc32c::crc32c_append(sum, &(part.len() as u64).to_be_bytes());
-        sum = crc32c::crc32c_append(sum, part);
+        sum = crc32c::append(sum, &(part.len() as u64).to_be_bytes());
+        sum = crc32c::append(sum, part);
     }
     sum
 }

@@ -12,6 +12,7 @@ use crate::storage::{Mapping, OpenMode, Storage};
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+use thalweg_core::crc32c;
 
 /// Entries in memory are written to the file when they have this size, in bytes.
 const STORE_BYTES: usize = 4096;
@@ -238,7 +239,7 @@ impl<E: IndexEntry> IndexFile<E> {
         };
         if len < self.stored {
             let checksum = E::HAS_CHECKSUM.then(|| self.map(storage)).transpose()?;
-            let checksum = checksum.map(|bytes| crc32c::crc32c(&bytes[..len * E::SIZE]));
+            let checksum = checksum.map(|bytes| crc32c::of(&bytes[..len * E::SIZE]));
             // The file must not be shortened while it is mapped.
             self.mapping = None;
             let file = storage.open(&self.path, OpenMode::ReadWrite)?;
@@ -280,7 +281,7 @@ impl<E: IndexEntry> IndexFile<E> {
             };
             // A large index is mapped again after each new entry. Checking it each time would take too long.
             if E::HAS_CHECKSUM && (is_copied || !self.is_checked) {
-                let found = crc32c::crc32c((*mapping).as_ref());
+                let found = crc32c::of((*mapping).as_ref());
                 if *self.checksum.get_or_insert(found) != found {
                     return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has changed"));
                 }
@@ -296,7 +297,7 @@ impl<E: IndexEntry> IndexFile<E> {
 pub(crate) fn checksum_with<E: IndexEntry>(checksum: u32, entries: &[E]) -> u32 {
     let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
     entries.iter().for_each(|entry| entry.encode(&mut bytes));
-    crc32c::crc32c_append(checksum, &bytes)
+    crc32c::append(checksum, &bytes)
 }
 
 /// The path of a segment's file with this base offset and extension.

@@ -12,7 +12,7 @@
 
 use crate::storage::LogFile;
 use std::io;
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_core::{Offset, TopicPartition, crc32c};
 
 const MAGIC: [u8; 4] = *b"TWJ1";
 /// Length of a frame's header in bytes.
@@ -108,7 +108,7 @@ impl Frame {
         self.bytes[8..16].copy_from_slice(&generation.to_be_bytes());
         self.bytes[16..20].copy_from_slice(&number.to_be_bytes());
         self.bytes[20..24].copy_from_slice(&len.to_be_bytes());
-        let crc = crc32c::crc32c(&self.bytes[UNCHECKED_BYTES..]);
+        let crc = crc32c::of(&self.bytes[UNCHECKED_BYTES..]);
         self.bytes[4..8].copy_from_slice(&crc.to_be_bytes());
         &self.bytes
     }
@@ -192,7 +192,7 @@ impl<'a> FrameReader<'a> {
         }
         let mut payload = vec![0; header.len];
         self.file.read_exact_at(&mut payload, at)?;
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&start[UNCHECKED_BYTES..]), &payload);
+        let crc = crc32c::append(crc32c::of(&start[UNCHECKED_BYTES..]), &payload);
         Ok((crc == header.crc).then_some((header, payload)))
     }
 

@@ -2,6 +2,7 @@
 //! buffer.
 
 use thalweg_core::batch::{BatchError, BatchHeader, CRC_START, HEADER_LEN};
+use thalweg_core::crc32c;
 
 /// The rest of a sequence of pieces.
 #[derive(Debug, Clone)]
@@ -51,7 +52,7 @@ impl<'a> Pieces<'a> {
         }
         self.take(CRC_START, |_| {});
         let mut actual = 0;
-        self.take(header.size() - CRC_START, |piece| actual = crc32c::crc32c_append(actual, piece));
+        self.take(header.size() - CRC_START, |piece| actual = crc32c::append(actual, piece));
         if actual != header.crc {
             return Err(BatchError::Crc { expected: header.crc, actual });
         }

@@ -11,6 +11,7 @@ use crate::state_file::StateFileError;
 use crate::summary::SegmentSummary;
 use std::sync::Arc;
 use thalweg_core::Offset;
+use thalweg_core::crc32c;
 use thalweg_core::planted::{Bug, planted};
 
 impl Log {
@@ -58,8 +59,8 @@ pub(super) fn note_closed(segment: &Segment, end: Offset, epochs: &LeaderEpochs)
 /// The checksum of the leader epochs of the records in `[from, to)`.
 fn checksum(epochs: &LeaderEpochs, from: Offset, to: Offset) -> u32 {
     epochs.between(from, to).fold(0, |checksum, entry| {
-        let checksum = crc32c::crc32c_append(checksum, &entry.epoch.get().to_be_bytes());
-        crc32c::crc32c_append(checksum, &entry.start.get().to_be_bytes())
+        let checksum = crc32c::append(checksum, &entry.epoch.get().to_be_bytes());
+        crc32c::append(checksum, &entry.start.get().to_be_bytes())
     })
 }
 

@@ -18,7 +18,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Moment, Timestamp};
+use thalweg_core::{Moment, Timestamp, crc32c};
 
 /// The name of the note in a data directory. It is one line: the lag in milliseconds, and a checksum.
 const CLOCK_LAG: &str = "clock-lag";
@@ -189,7 +189,7 @@ fn write_time_check(storage: &dyn Storage, dir: &Path) {
 }
 
 fn encode(lag: i64) -> String {
-    format!("{lag} {:08x}\n", crc32c::crc32c(&lag.to_be_bytes()))
+    format!("{lag} {:08x}\n", crc32c::of(&lag.to_be_bytes()))
 }
 
 /// The lag in a directory's note. A note that cannot be read may have had any value.

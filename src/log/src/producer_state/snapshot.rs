@@ -10,7 +10,7 @@
 use crate::state_file::{self, StateFileError};
 use crate::storage::Storage;
 use std::path::Path;
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_core::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, crc32c};
 
 const VERSION: i16 = 1;
 /// The start of the checksummed part, after the version and the checksum.
@@ -87,7 +87,7 @@ pub fn encode_snapshot(entries: &[SnapshotEntry]) -> Vec<u8> {
         bytes.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
         bytes.extend_from_slice(&entry.current_txn_first_offset.get().to_be_bytes());
     }
-    let crc = crc32c::crc32c(&bytes[CHECKED_FROM..]);
+    let crc = crc32c::of(&bytes[CHECKED_FROM..]);
     bytes[2..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
     bytes
 }
@@ -114,7 +114,7 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError
     if usize::try_from(announced).ok().and_then(|n| n.checked_mul(ENTRY_LEN)) != Some(rest.len()) {
         return Err(SnapshotError::Count { announced, bytes: rest.len() });
     }
-    let expected = crc32c::crc32c(&bytes[CHECKED_FROM..]);
+    let expected = crc32c::of(&bytes[CHECKED_FROM..]);
     if found != expected {
         return Err(SnapshotError::Checksum { expected, found });
     }
@@ -167,7 +167,7 @@ impl Snapshot {
 
     /// The checksum in the file.
     pub fn checksum(&self) -> u32 {
-        crc32c::crc32c(&self.bytes[CHECKED_FROM..])
+        crc32c::of(&self.bytes[CHECKED_FROM..])
     }
 
     /// The file's content.
@@ -230,7 +230,7 @@ pub(super) fn load_newest(
         let path = dir.join(snapshot_file_name(offset));
         let decoded = match state_file::read(storage, &path) {
             Ok(Some(bytes)) => {
-                let is_other = |known| known != crc32c::crc32c(&bytes[CHECKED_FROM..]);
+                let is_other = |known| known != crc32c::of(&bytes[CHECKED_FROM..]);
                 let decoded = decode_snapshot(&bytes).and_then(|entries| {
                     match checksum_at(offset).is_some_and(is_other) {
                         true => Err(SnapshotError::Replaced),

@@ -8,7 +8,7 @@ use crate::storage::{FaultError, OpKind, OpenMode, SimStorage};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, ProducerEpoch, Sequence};
+use thalweg_core::{ErrorCode, ProducerEpoch, Sequence, crc32c};
 
 const NOW: Timestamp = Timestamp(1_000);
 
@@ -342,11 +342,11 @@ fn a_snapshots_bytes_are_kafkas_version_1() {
     ]
     .concat();
     assert_eq!(bytes[..2], [0, 1]);
-    assert_eq!(bytes[2..6], crc32c::crc32c(&body).to_be_bytes());
+    assert_eq!(bytes[2..6], crc32c::of(&body).to_be_bytes());
     assert_eq!(bytes[6..], body);
     assert_eq!(decode_snapshot(&bytes), Ok(vec![entry]));
     // The published check value of CRC-32C, which makes sure that the polynomial is the right one.
-    assert_eq!(crc32c::crc32c(b"123456789"), 0xE306_9283);
+    assert_eq!(crc32c::of(b"123456789"), 0xE306_9283);
 }
 
 #[test]

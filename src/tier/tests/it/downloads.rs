@@ -4,7 +4,7 @@ use crate::harness::*;
 use bytes::{Buf, BufMut};
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_core::{Offset, Timestamp, crc32c};
 use thalweg_log::ReadBound;
 use thalweg_tier::*;
 
@@ -76,9 +76,9 @@ async fn remove_block_tables(partition: &Partition, id: &SegmentId) {
     bundle.truncate(bundle.len() - 16 * chunks);
     footer.truncate(40);
     footer.put_u32((bundle.len() - position) as u32);
-    footer.put_u32(crc32c::crc32c(&bundle[position..]));
+    footer.put_u32(crc32c::of(&bundle[position..]));
     footer.put_u8(1);
-    footer.put_u32(crc32c::crc32c_append(crc32c::crc32c(key.as_ref().as_bytes()), &footer));
+    footer.put_u32(crc32c::append(crc32c::of(key.as_ref().as_bytes()), &footer));
     partition.overwrite(&key, &[bundle, footer].concat()).await;
 }
 
@@ -178,7 +178,7 @@ async fn the_format_of_block_tables_stays_the_same() {
         expected.put_i64(end as i64);
         expected.put_i64(end as i64 - 1);
         expected.put_u32(prefix.len() as u32);
-        expected.put_u32(crc32c::crc32c(prefix));
+        expected.put_u32(crc32c::of(prefix));
     }
     assert!(topic.source.get(&id.bundle_key()).await.starts_with(&expected));
 }

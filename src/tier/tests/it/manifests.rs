@@ -2,7 +2,7 @@
 
 use crate::harness::*;
 use object_store::path::Path;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_core::{Offset, Timestamp, crc32c};
 use thalweg_tier::*;
 
 async fn load(partition: &Partition, owner: &str, manifest: &Manifest) -> Result<Manifest, TierError> {
@@ -142,7 +142,7 @@ async fn the_stored_bytes_stay_the_same() {
     let mut found = Vec::new();
     for key in partition.keys().await {
         let bytes = partition.get(&key).await;
-        found.push(format!("{} {} {:08x}", &key.as_ref()[35..], bytes.len(), crc32c::crc32c(&bytes)));
+        found.push(format!("{} {} {:08x}", &key.as_ref()[35..], bytes.len(), crc32c::of(&bytes)));
     }
     assert_eq!(
         found,
@@ -174,7 +174,7 @@ async fn a_manifest_that_is_changed_cut_or_swapped_is_damaged() {
         assert_eq!(load(&partition, "a", &second).await, Err(TierError::Damaged(key.clone())));
     }
     let newer = [&intact[..intact.len() - 5], &[2]].concat();
-    let crc = crc32c::crc32c(&[key.as_ref().as_bytes(), &newer].concat());
+    let crc = crc32c::of(&[key.as_ref().as_bytes(), &newer].concat());
     partition.overwrite(&key, &[&newer[..], &crc.to_be_bytes()].concat()).await;
     assert_eq!(load(&partition, "a", &second).await, Err(TierError::NewerFormat(key)));
 }

@@ -4,7 +4,7 @@
 use super::super::*;
 use super::{Owned, check, hex, records};
 use crate::compression::Compression;
-use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, crc32c};
 
 /// Written by hand. The checksum was computed by a bitwise CRC-32C implementation in another language.
 const BY_HAND: &str = "
@@ -26,7 +26,7 @@ fn by_hand_records() -> Vec<Owned> {
 
 #[test]
 fn crc32c_gives_the_check_value_of_the_catalogue() {
-    assert_eq!(crc32c::crc32c(b"123456789"), 0xe306_9283);
+    assert_eq!(crc32c::of(b"123456789"), 0xe306_9283);
 }
 
 #[test]
