@@ -9,7 +9,7 @@ use std::io::IoSlice;
 use std::path::Path;
 use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
 use thalweg_core::compression::Compression;
-use thalweg_core::{crc32c, LeaderEpoch, Timestamp};
+use thalweg_core::{LeaderEpoch, Timestamp, crc32c};
 use thalweg_log::storage::{OpenMode, SimStorage, Storage};
 
 const FILES: [(&str, &[u8]); 3] = [

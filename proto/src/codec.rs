@@ -60,9 +60,7 @@ impl<T: prost::Message> TonicEncoder for Encoder<T> {
     type Error = Status;
 
     fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // Otherwise the first field after a batch would move the batch to a larger buffer.
-        buffer.reserve(message.encoded_len());
-        message.encode_raw(buffer);
+        encode(&message, buffer);
         Ok(())
     }
 
@@ -127,6 +125,13 @@ impl<T> TonicDecoder for Undecoded<T> {
     fn buffer_settings(&self) -> BufferSettings {
         settings()
     }
+}
+
+/// Appends one message to a buffer.
+pub(crate) fn encode(message: &impl prost::Message, buffer: &mut EncodeBuf<'_>) {
+    // Otherwise the first field after a batch would move the batch to a larger buffer.
+    buffer.reserve(message.encoded_len());
+    message.encode_raw(buffer);
 }
 
 /// Decodes one message. A malformed message has the status `INTERNAL`, as gRPC specifies.

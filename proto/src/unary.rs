@@ -34,7 +34,7 @@ trait Encode: Send + Sync {
 
 impl<M: Message> Encode for M {
     fn encode_to(&self, buffer: &mut EncodeBuf<'_>) {
-        self.encode(buffer).expect("the buffer grows as needed");
+        codec::encode(self, buffer);
     }
 }
 

@@ -25,7 +25,7 @@ const LOG_BYTES: usize = 16 << 20;
 const COPY_BELOW: usize = 16 << 10;
 /// The memory that a batch counts as if it is not copied, in bytes. It keeps a buffer of the transport alive,
 /// which holds one frame.
-const PINNED_BYTES: usize = 256 << 10;
+const PINNED_BYTES: usize = 260 << 10;
 /// Memory per batch besides its bytes.
 const OVERHEAD_BYTES: usize = 256;
 /// The most batches in one read. With more small batches a read of the file is equally fast.
