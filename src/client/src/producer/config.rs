@@ -52,13 +52,14 @@ pub struct ProducerConfig {
     pub acks: Acks,
     /// How long a batch waits for more records (`linger.ms`). Default zero: a batch is sent at once if its
     /// partition has no batch in flight. Otherwise it collects records until it is full or an answer arrives.
+    /// Without acks, a batch of 16 or more records counts as in flight for 1 ms.
     pub linger: Duration,
     /// The size of a batch before compression, in bytes (`batch.size`). Default 256 KiB. A larger record gets
     /// its own batch.
     pub batch_size: usize,
     /// The total size of all batches without an answer, in bytes (`buffer.memory`). Default 32 MiB. A batch
-    /// takes its full size as soon as it has one record. If keys spread the records over so many partitions that
-    /// two batches for each would not fit, the batches get smaller, down to 16 KiB.
+    /// takes its full size as soon as it has one record. Once a producer has spread its records over so many
+    /// partitions or topics that two batches for each would not fit, its batches are smaller, down to 16 KiB.
     pub buffer_memory: usize,
     /// The compression of batches (`compression.type`). Default none.
     pub compression: Compression,
@@ -199,7 +200,10 @@ impl ProducerConfig {
     pub(super) fn batch_size_among(&self, queues: usize) -> usize {
         /// Kafka's default. Smaller batches would slow down a partition that gets most of the records.
         const SMALLEST_SHARE: usize = 16 << 10;
-        let share = self.buffer_memory / queues.max(1) / 2;
+        if queues <= 1 {
+            return self.effective_batch_size();
+        }
+        let share = self.buffer_memory / queues / 2;
         self.effective_batch_size().min(share.max(SMALLEST_SHARE))
     }
 }

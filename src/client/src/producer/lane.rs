@@ -12,9 +12,11 @@ use thalweg_core::ErrorCode;
 use thalweg_core::backoff::Backoff;
 use tokio::time::Instant;
 
-/// Without acks, a batch of several records counts as in flight for this long. Otherwise a fast caller would get a
-/// request for every few records. A batch of one record does not count, because its caller may wait for each.
+/// Without acks, a burst of records counts as in flight for this long. Otherwise a fast caller would get a request
+/// for every few records.
 const IN_FLIGHT_WITHOUT_ACKS: Duration = Duration::from_millis(1);
+/// A batch with so many records is a burst. Fewer may come from callers that wait for each record.
+const BURST_RECORDS: i32 = 16;
 
 /// A partition's queue and window. Exactly one task has it: the sender of the partition's leader, or the
 /// dispatcher while the leader is unknown. If the task ends without passing the lane on, the lane's records
@@ -65,8 +67,8 @@ impl Lane {
 
     /// Reports the batch that was just sent without acks as delivered.
     pub(crate) fn sent_without_acks(&mut self, now: Instant) {
-        let has_several_records = self.window.batches_mut().any(|batch| batch.count() > 1);
-        self.in_flight_until = has_several_records.then(|| now + IN_FLIGHT_WITHOUT_ACKS);
+        let is_burst = self.window.batches_mut().any(|batch| batch.count() >= BURST_RECORDS);
+        self.in_flight_until = is_burst.then(|| now + IN_FLIGHT_WITHOUT_ACKS);
         self.deliver(Written::UNKNOWN);
     }
 

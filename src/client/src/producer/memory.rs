@@ -49,12 +49,12 @@ impl Memory {
 
     /// Returns a buffer, reused if possible.
     pub(crate) fn buffer(&self, size: usize) -> Vec<u8> {
-        if size == self.buffer_size
-            && let Some(buffer) = self.lock().pop()
-        {
-            return buffer;
+        // A buffer that does not fit is freed, so that the kept ones do not add to the memory of smaller batches.
+        let kept = self.lock().pop();
+        match kept {
+            Some(buffer) if size == self.buffer_size => buffer,
+            _ => Vec::with_capacity(size),
         }
-        Vec::with_capacity(size)
     }
 
     /// Keeps a batch's buffer for reuse, unless another handle to the bytes exists.

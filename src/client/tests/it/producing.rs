@@ -387,8 +387,9 @@ async fn without_acks_only_a_record_after_a_burst_waits() {
     let producer = cluster.client().await.producer(ProducerConfig::default().acks(Acks::None)).await.unwrap();
     send_all(&producer, 1).await.remove(0).await.unwrap();
     tokio::time::pause();
-    assert!(is_sent(&mut send_all(&producer, 1).await[0]).await);
-    assert!(is_sent(&mut send_all(&producer, 2).await[1]).await);
+    for count in [1, 15, 16] {
+        assert!(is_sent(&mut send_all(&producer, count).await[count - 1]).await, "{count} records");
+    }
 
     let mut after_burst = send_all(&producer, 1).await.remove(0);
     assert!(!is_sent(&mut after_burst).await);
