@@ -353,17 +353,13 @@ impl Sender {
         if link.accepts_commits && self.shared.transactional_id.is_some() && !self.sent.is_empty() {
             self.shared.commit_route.set(&self.inbox);
         }
-        let mut message = first;
-        for _ in 0..MAX_ANSWERS_PER_TURN {
+        let arrived = std::iter::from_fn(|| link.answers.message().now_or_never());
+        for message in std::iter::once(first).chain(arrived).take(MAX_ANSWERS_PER_TURN) {
             match message {
                 Ok(Some(ProduceStreamResponse { event: Some(Event::Ack(ack)) })) => self.answer(ack)?,
                 Ok(Some(_)) => return Err(End::Broken("the stream was opened twice".to_owned(), None)),
                 Ok(None) => return Err(End::Broken("the broker ended the stream".to_owned(), None)),
                 Err(status) => return Err(End::from_error(&status.into())),
-            }
-            match link.answers.message().now_or_never() {
-                Some(next) => message = next,
-                None => break,
             }
         }
         Ok(())

@@ -285,7 +285,7 @@ impl ProducerService for Broker {
         if self.cluster.lock().hang_open {
             std::future::pending::<()>().await;
         }
-        let (answers, receiver) = mpsc::channel(64);
+        let (answers, receiver) = mpsc::channel(1_000);
         let broker = self.clone();
         tokio::spawn(async move {
             let mut requests = request.into_inner();

@@ -420,6 +420,24 @@ async fn the_default_buffer_has_room_for_a_batch_of_each_of_many_partitions() {
 }
 
 #[tokio::test]
+async fn no_batch_is_sent_again_if_many_answers_arrive_together() {
+    const PARTITIONS: usize = 1_000;
+    let cluster = Cluster::start(PARTITIONS).await;
+    // All requests are in flight before the first answer.
+    cluster.faults([Fault::Wait(200)]);
+    // Without idempotence, a batch that is sent again is stored again.
+    let config = ProducerConfig { acks: Acks::Leader, linger: Duration::from_secs(60), ..config() };
+    let producer = cluster.client().await.producer(config).await.unwrap();
+    for partition in (0..).take(PARTITIONS) {
+        let record = ProducerRecord::new(TOPIC).partition(PartitionId(partition));
+        drop(producer.send(record).await.unwrap());
+    }
+    producer.close().await.unwrap();
+    assert_eq!(cluster.lock().requests, PARTITIONS);
+    assert!(cluster.lock().logs.iter().all(|log| log.end == 1));
+}
+
+#[tokio::test]
 async fn a_dropped_producer_still_sends_and_a_closed_one_accepts_nothing() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;

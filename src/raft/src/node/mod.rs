@@ -115,9 +115,8 @@ impl<S: RaftStore, M: StateMachine, T: Transport> RaftNode<S, M, T> {
 
     /// Handles this message and all queued ones, so that they share one write.
     fn take_inbound(&mut self, first: Inbound) -> Result<(), RaftFailure> {
-        let mut next = Some(first);
-        for _ in 0..INBOX_QUEUE {
-            let Some(inbound) = next else { break };
+        let queued = std::iter::from_fn(|| self.mailbox.inbox.try_recv().ok());
+        for inbound in std::iter::once(first).chain(queued).take(INBOX_QUEUE) {
             match inbound {
                 Inbound::Message(bytes) => {
                     self.mailbox.inbox_bytes.fetch_sub(bytes.len(), Ordering::Relaxed);
@@ -127,21 +126,18 @@ impl<S: RaftStore, M: StateMachine, T: Transport> RaftNode<S, M, T> {
                 Inbound::SnapshotFailed(peer) => self.core.snapshot_failed(peer),
                 Inbound::Gone(peer) => self.core.process_ended(peer),
             }
-            next = self.mailbox.inbox.try_recv().ok();
         }
         Ok(())
     }
 
     /// Handles this request and all queued ones, so that they share one write and one sync.
     fn take_requests(&mut self, first: Request<M::Output>) {
-        let mut next = Some(first);
-        for _ in 0..REQUEST_QUEUE {
-            let Some(request) = next else { break };
+        let queued = std::iter::from_fn(|| self.mailbox.requests.try_recv().ok());
+        for request in std::iter::once(first).chain(queued).take(REQUEST_QUEUE) {
             self.core.request(request);
             if !self.core.has_room() {
                 break;
             }
-            next = self.mailbox.requests.try_recv().ok();
         }
     }
 
