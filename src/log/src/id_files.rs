@@ -67,57 +67,92 @@ pub(crate) struct IdFiles {
     location: Location,
     /// The offsets in their names.
     starts: BTreeSet<Offset>,
+    /// The last ids, if their write has failed. They count instead of those that the files have from the same
+    /// offset on.
+    unsaved: Vec<StoredId>,
 }
 
 impl IdFiles {
     pub fn new(location: Location, starts: BTreeSet<Offset>) -> IdFiles {
-        IdFiles { location, starts }
+        IdFiles { location, starts, unsaved: Vec::new() }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.starts.is_empty()
+        self.starts.is_empty() && self.unsaved.is_empty()
     }
 
-    /// The ids of the file that covers `offset`, and the start of the next file.
+    /// The offset of the first id that is only in memory.
+    pub fn first_unsaved(&self) -> Option<Offset> {
+        self.unsaved.first().map(|id| id.offset)
+    }
+
+    /// At most one file's worth of ids around `offset`, and the offset from which on they are incomplete.
     pub fn read_at(&self, offset: Offset) -> Result<(Vec<StoredId>, Option<Offset>), StorageError> {
-        let ids = match self.starts.range(..=offset).next_back() {
-            Some(start) => self.read(*start)?,
-            None => Vec::new(),
-        };
-        Ok((ids, self.starts.range(offset.advance(1)..).next().copied()))
+        if self.first_unsaved().is_some_and(|first| first <= offset) {
+            let rest = &self.unsaved[self.unsaved.partition_point(|id| id.offset < offset)..];
+            let ids = rest.iter().take(IDS_PER_FILE).cloned().collect();
+            return Ok((ids, rest.get(IDS_PER_FILE).map(|id| id.offset)));
+        }
+        let next_file = self.starts.range(offset.advance(1)..).next().copied();
+        Ok((self.read_file_at(offset)?, next_file.into_iter().chain(self.first_unsaved()).min()))
     }
 
-    /// The ids of all files, sorted by offset.
+    /// The ids of the file that covers `offset`.
+    fn read_file_at(&self, offset: Offset) -> Result<Vec<StoredId>, StorageError> {
+        match self.starts.range(..=offset).next_back() {
+            Some(start) => self.read(*start),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// All ids, sorted by offset.
     pub fn read_all(&self) -> Result<Vec<StoredId>, StorageError> {
         let mut all = Vec::new();
         for start in &self.starts {
             all.extend(self.read(*start)?);
         }
+        all.retain(|id| self.first_unsaved().is_none_or(|first| id.offset < first));
+        all.extend_from_slice(&self.unsaved);
         Ok(all)
     }
 
-    /// Replaces all ids from the offset `from` on. The change is stable when this returns.
+    /// Replaces all ids from the offset `from` on. The change is stable when this returns. After an error, the new
+    /// ids stay in memory until this method or [`IdFiles::retry`] has written them.
     pub fn replace_from(&mut self, from: Offset, new: Vec<StoredId>) -> Result<(), StorageError> {
+        self.unsaved.retain(|id| id.offset < from);
+        let from = self.first_unsaved().unwrap_or(from);
+        self.unsaved.extend(new);
+        self.save_from(from)
+    }
+
+    /// Writes the ids that are only in memory.
+    pub fn retry(&mut self) -> Result<(), StorageError> {
+        self.first_unsaved().map_or(Ok(()), |from| self.save_from(from))
+    }
+
+    /// Replaces what the files have from `from` on by the unsaved ids.
+    fn save_from(&mut self, from: Offset) -> Result<(), StorageError> {
         while let Some(&start) = self.starts.range(from..).next_back() {
             self.remove_stably(start)?;
         }
         // The last file is filled up, so that frequent small deletions do not leave many files.
-        let (mut ids, _) = self.read_at(from)?;
+        let mut ids = self.read_file_at(from)?;
         let kept = ids.partition_point(|id| id.offset < from);
         let outdated_file = (kept < ids.len()).then(|| ids[0].offset);
-        if outdated_file.is_none() && new.is_empty() {
+        if outdated_file.is_none() && self.unsaved.is_empty() {
             return Ok(());
         }
         ids.truncate(kept);
-        ids.extend(new);
-        let written = self.write(&ids);
-        // Its replaced ids would make new records count as repeats.
-        if let Some(start) = outdated_file
-            && written.is_err()
-        {
+        ids.extend(std::mem::take(&mut self.unsaved));
+        let Err(error) = self.write(&ids) else { return Ok(()) };
+        if let Some(start) = outdated_file {
+            self.unsaved = ids;
+            // Its replaced ids would make new records count as repeats.
             self.remove_stably(start)?;
+        } else {
+            self.unsaved = ids.split_off(kept);
         }
-        written
+        Err(error)
     }
 
     fn write(&mut self, ids: &[StoredId]) -> Result<(), StorageError> {
@@ -129,8 +164,9 @@ impl IdFiles {
         Ok(())
     }
 
-    /// Removes the oldest files while all their ids are expired.
+    /// Removes the oldest files while all their ids are expired, and the expired ids that are in memory.
     pub fn remove_expired(&mut self, is_expired: impl Fn(Timestamp) -> bool) -> Result<(), StorageError> {
+        self.unsaved.retain(|id| !is_expired(id.stored));
         while let Some(&start) = self.starts.first()
             && self.read(start)?.iter().all(|id| is_expired(id.stored))
         {

@@ -199,12 +199,24 @@ impl Log {
         }
     }
 
+    /// Tries again to save the ids whose write has failed. Blocks for file I/O.
+    pub(crate) fn retry_saving_ids(&self) {
+        let mut files = self.deleted_ids.files.lock();
+        if files.first_unsaved().is_none() {
+            return;
+        }
+        let _maintenance = self.maintenance.lock();
+        if self.check_writable().is_ok() {
+            self.report_unsaved(files.retry());
+        }
+    }
+
     /// A failure does not stop the deletion, which may be what frees a full disk.
     fn report_unsaved(&self, saved: Result<(), StorageError>) {
         if let Err(error) = saved {
             tracing::error!(
                 partition = %self.topic_partition(), %error,
-                "cannot save the message ids of deleted records; their repeats can be stored"
+                "cannot save the message ids of deleted records yet; after a restart, their repeats can be stored"
             );
         }
     }

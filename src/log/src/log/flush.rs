@@ -372,6 +372,7 @@ impl Log {
     /// Stores and syncs everything, and refuses later appends. Reads go on.
     pub(crate) fn close(&self) -> Result<(), StorageError> {
         self.make_room_for_files();
+        self.retry_saving_ids();
         let _maintenance = self.maintenance.lock();
         if self.store_state(None)?.is_none() {
             return Ok(());
@@ -393,6 +394,7 @@ impl Log {
     /// batches instead, which is faster than creating three files for each of thousands of logs.
     pub(crate) fn close_in_batch(&self, batch: &BatchedStorage) -> Result<(), StorageError> {
         self.make_room_for_files();
+        self.retry_saving_ids();
         let _maintenance = self.maintenance.lock();
         let Some(is_complete) = self.store_state(Some(batch))? else { return Ok(()) };
         let active = Arc::clone(&self.appender.lock().active);

@@ -117,6 +117,7 @@ impl LogManager {
                 log.flush_closed();
                 log.release_idle(now);
                 log.retry_aborts();
+                log.retry_saving_ids();
             }
         }
         if checkpoint {

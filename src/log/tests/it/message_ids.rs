@@ -8,7 +8,7 @@ use thalweg_core::compression::Compression;
 use thalweg_core::message_id::{ID_HEADER, Repeat};
 use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::producer_state::SequenceRules;
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
 use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, LogMode, ReadBound, StoredId};
 
 const HOUR: i64 = 3_600_000;
@@ -191,6 +191,35 @@ fn ids_outlive_each_kind_of_deletion_until_their_window_ends() {
         assert_eq!(id_files(&disk, &log), 1);
         log.apply_retention(NOW.saturating_add_millis(HOUR)).unwrap();
         assert_eq!(id_files(&disk, &log), 0);
+    }
+}
+
+#[test]
+fn ids_that_a_full_disk_refuses_stay_known_and_are_saved_later() {
+    let occasions: [fn(&LogManager, &Log); 3] = [
+        |manager, _| manager.housekeeping(NOW),
+        |manager, _| manager.close(None).unwrap(),
+        |_, log| _ = log.delete_records(Offset(5)).unwrap(),
+    ];
+    for save in occasions {
+        let disk = SimStorage::new(1);
+        let manager = manager_on(&disk);
+        let log = leader(&manager, "t", small());
+        commit(&manager, &log, "abcde");
+        log.delete_records(Offset(1)).unwrap();
+        for before in [2, 4] {
+            disk.fail_nth_on(".ids", &[OpKind::Write], 1, FaultError::NoSpace);
+            log.delete_records(Offset(before)).unwrap();
+        }
+        load(&log, 0);
+        assert_eq!(write(&log, "abcde", 0), Ok(vec![0, 1, 2, 3, 4]));
+        save(&manager, &log);
+        disk.power_cut_strict();
+        drop((log, manager));
+
+        let manager = manager_on(&disk);
+        let log = leader(&manager, "t", small());
+        assert_eq!(write(&log, "abcde", 0), Ok(vec![0, 1, 2, 3, 4]));
     }
 }
 
