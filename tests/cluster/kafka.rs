@@ -27,23 +27,27 @@ async fn start() -> (Dev, Api) {
     (dev, api)
 }
 
-/// The address of broker 1 for Kafka's protocol.
+async fn brokers(api: &Api) -> Vec<v1::Broker> {
+    api.cluster.clone().metadata(v1::MetadataRequest::default()).await.unwrap().into_inner().brokers
+}
+
+/// The address of the first broker for Kafka's protocol.
 async fn address(api: &Api) -> String {
-    address_of(api, 1).await
+    brokers(api).await[0].kafka_endpoints[0].clone()
 }
 
-async fn address_of(api: &Api, broker: i32) -> String {
-    let metadata = api.cluster.clone().metadata(v1::MetadataRequest::default()).await.unwrap().into_inner();
-    metadata.brokers.iter().find(|listed| listed.id == broker).unwrap().kafka_endpoints[0].clone()
-}
-
-/// Connects to broker 1, whichever broker `api` talks to.
+/// Connects to the first broker, whichever broker `api` talks to.
 pub async fn connect(api: &Api) -> Kafka {
-    connect_to(api, 1).await
+    connect_at(&address(api).await).await
 }
 
-async fn connect_to(api: &Api, broker: i32) -> Kafka {
-    let mut kafka = KafkaConnection::new(TcpStream::connect(address_of(api, broker).await).await.unwrap());
+async fn connect_to(api: &Api, id: i32) -> Kafka {
+    let broker = brokers(api).await.into_iter().find(|broker| broker.id == id).unwrap();
+    connect_at(&broker.kafka_endpoints[0]).await
+}
+
+async fn connect_at(address: &str) -> Kafka {
+    let mut kafka = KafkaConnection::new(TcpStream::connect(address).await.unwrap());
     kafka.before_call = empty_disks;
     kafka
 }
