@@ -6,11 +6,14 @@ use crate::logs::MAX_PARTITIONS;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_core::batch::BatchIter;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
-use thalweg_partition::read::{Read, ReadLimits, by_time, manifest_unknown, read, wait_until_settled};
+use thalweg_partition::read::{
+    Read, ReadLimits, by_time, manifest_unknown, read, rule_out_newer_leader, wait_until_settled,
+};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::{errors, retention};
 use thalweg_proto::{ApiError, v1};
@@ -25,6 +28,8 @@ const MAX_EMPTY_READS: usize = 4;
 
 /// How many partitions of a request are served at the same time.
 const AT_ONCE: usize = 16;
+/// How long a request waits for other replicas if no controller confirms this broker.
+const REPLICAS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves ListOffsets.
 pub async fn list_offsets(
@@ -43,8 +48,9 @@ pub async fn list_offsets(
     }
     settle(&local, &request.partitions).await;
     let local = &*local;
+    let until = Instant::now() + REPLICAS_TIMEOUT;
     let look_up = |wanted: v1::ListOffsetsPartition| async move {
-        match offset_of(local, &wanted, bound).await {
+        match offset_of(local, &wanted, bound, until).await {
             Ok(result) => Ok(result),
             Err(error) if is_single => Err(error),
             Err(error) => Ok(v1::ListOffsetsResult {
@@ -79,6 +85,7 @@ async fn offset_of(
     local: &LocalBroker,
     wanted: &v1::ListOffsetsPartition,
     bound: ReadBound,
+    until: Instant,
 ) -> Result<v1::ListOffsetsResult, ApiError> {
     let spec = v1::OffsetSpec::try_from(wanted.spec)
         .map_err(|_| ApiError::invalid("spec", format!("{} is not a valid offset spec", wanted.spec)))?;
@@ -115,12 +122,16 @@ async fn offset_of(
     let is_by_time = matches!(spec, v1::OffsetSpec::Timestamp | v1::OffsetSpec::MaxTimestamp);
     // The log searches all of its records, but a caller may only see committed ones.
     let found = found.filter(|(offset, _)| !is_by_time || *offset < end);
-    // An earlier leader may have returned a higher offset than this new leader can return yet (catalogue 6).
     let latest = matches!(spec, v1::OffsetSpec::Unspecified | v1::OffsetSpec::Latest);
-    if (latest || spec == v1::OffsetSpec::MaxTimestamp || found.is_none())
-        && partition.is_high_watermark_unknown()
-    {
-        return Err(errors::offset_not_available(&partition));
+    if latest || spec == v1::OffsetSpec::MaxTimestamp || found.is_none() {
+        // An earlier leader may have returned a higher offset than this new leader can return yet (catalogue 6).
+        if partition.is_high_watermark_unknown() {
+            return Err(errors::offset_not_available(&partition));
+        }
+        // So may a later one. A caller that reads up to this end would miss acknowledged records.
+        if !local.controller.is_confirmed() {
+            rule_out_newer_leader(&local.engine, &partition, until).await?;
+        }
     }
     let (offset, timestamp) = found.unwrap_or((Offset::NONE, Timestamp::NONE));
     Ok(v1::ListOffsetsResult {

@@ -4,9 +4,11 @@ pub(crate) mod attempts;
 mod batches;
 pub mod by_time;
 pub mod divergence;
+mod newer_leader;
 pub(crate) mod tier;
 
 pub use batches::Batches;
+pub use newer_leader::rule_out_newer_leader;
 pub use thalweg_log::ReadBound;
 pub use tier::{Source, manifest_unknown, read_ahead, source};
 
