@@ -67,34 +67,34 @@ pub(crate) struct IdFiles {
     location: Location,
     /// The offsets in their names.
     starts: BTreeSet<Offset>,
-    /// The last ids, if their write has failed. They count instead of those that the files have from the same
-    /// offset on.
+    /// After a failed write: the offset from which on `unsaved` counts instead of the files.
+    unsaved_from: Option<Offset>,
     unsaved: Vec<StoredId>,
 }
 
 impl IdFiles {
     pub fn new(location: Location, starts: BTreeSet<Offset>) -> IdFiles {
-        IdFiles { location, starts, unsaved: Vec::new() }
+        IdFiles { location, starts, unsaved_from: None, unsaved: Vec::new() }
     }
 
     pub fn is_empty(&self) -> bool {
         self.starts.is_empty() && self.unsaved.is_empty()
     }
 
-    /// The offset of the first id that is only in memory.
-    pub fn first_unsaved(&self) -> Option<Offset> {
-        self.unsaved.first().map(|id| id.offset)
+    /// Whether the last change is only in memory.
+    pub fn has_unsaved(&self) -> bool {
+        self.unsaved_from.is_some()
     }
 
     /// At most one file's worth of ids around `offset`, and the offset from which on they are incomplete.
     pub fn read_at(&self, offset: Offset) -> Result<(Vec<StoredId>, Option<Offset>), StorageError> {
-        if self.first_unsaved().is_some_and(|first| first <= offset) {
+        if self.unsaved_from.is_some_and(|from| from <= offset) {
             let rest = &self.unsaved[self.unsaved.partition_point(|id| id.offset < offset)..];
             let ids = rest.iter().take(IDS_PER_FILE).cloned().collect();
             return Ok((ids, rest.get(IDS_PER_FILE).map(|id| id.offset)));
         }
         let next_file = self.starts.range(offset.advance(1)..).next().copied();
-        Ok((self.read_file_at(offset)?, next_file.into_iter().chain(self.first_unsaved()).min()))
+        Ok((self.read_file_at(offset)?, next_file.into_iter().chain(self.unsaved_from).min()))
     }
 
     /// The ids of the file that covers `offset`.
@@ -111,27 +111,23 @@ impl IdFiles {
         for start in &self.starts {
             all.extend(self.read(*start)?);
         }
-        all.retain(|id| self.first_unsaved().is_none_or(|first| id.offset < first));
+        all.retain(|id| self.unsaved_from.is_none_or(|from| id.offset < from));
         all.extend_from_slice(&self.unsaved);
         Ok(all)
     }
 
-    /// Replaces all ids from the offset `from` on. The change is stable when this returns. After an error, the new
-    /// ids stay in memory until this method or [`IdFiles::retry`] has written them.
+    /// Replaces all ids from the offset `from` on. The change is stable when this returns. After an error, it
+    /// stays in memory until this method or [`IdFiles::save`] has written it.
     pub fn replace_from(&mut self, from: Offset, new: Vec<StoredId>) -> Result<(), StorageError> {
+        self.unsaved_from = Some(self.unsaved_from.unwrap_or(from).min(from));
         self.unsaved.retain(|id| id.offset < from);
-        let from = self.first_unsaved().unwrap_or(from);
         self.unsaved.extend(new);
-        self.save_from(from)
+        self.save()
     }
 
-    /// Writes the ids that are only in memory.
-    pub fn retry(&mut self) -> Result<(), StorageError> {
-        self.first_unsaved().map_or(Ok(()), |from| self.save_from(from))
-    }
-
-    /// Replaces what the files have from `from` on by the unsaved ids.
-    fn save_from(&mut self, from: Offset) -> Result<(), StorageError> {
+    /// Writes the change that is only in memory, if there is one.
+    pub fn save(&mut self) -> Result<(), StorageError> {
+        let Some(from) = self.unsaved_from else { return Ok(()) };
         while let Some(&start) = self.starts.range(from..).next_back() {
             self.remove_stably(start)?;
         }
@@ -139,28 +135,37 @@ impl IdFiles {
         let mut ids = self.read_file_at(from)?;
         let kept = ids.partition_point(|id| id.offset < from);
         let outdated_file = (kept < ids.len()).then(|| ids[0].offset);
+        self.unsaved_from = None;
         if outdated_file.is_none() && self.unsaved.is_empty() {
             return Ok(());
         }
         ids.truncate(kept);
         ids.extend(std::mem::take(&mut self.unsaved));
-        let Err(error) = self.write(&ids) else { return Ok(()) };
-        if let Some(start) = outdated_file {
-            self.unsaved = ids;
-            // Its replaced ids would make new records count as repeats.
-            self.remove_stably(start)?;
-        } else {
-            self.unsaved = ids.split_off(kept);
+        for first in (0..ids.len()).step_by(IDS_PER_FILE) {
+            let Err(error) = self.write(&ids[first..ids.len().min(first + IDS_PER_FILE)]) else { continue };
+            match outdated_file {
+                Some(start) if first == 0 => {
+                    self.keep_unsaved(ids);
+                    // Its replaced ids would make new records count as repeats.
+                    self.remove_stably(start)?;
+                }
+                _ => self.keep_unsaved(ids.split_off(first.max(kept))),
+            }
+            return Err(error);
         }
-        Err(error)
+        Ok(())
     }
 
+    fn keep_unsaved(&mut self, ids: Vec<StoredId>) {
+        self.unsaved_from = ids.first().map(|id| id.offset);
+        self.unsaved = ids;
+    }
+
+    /// Writes one file.
     fn write(&mut self, ids: &[StoredId]) -> Result<(), StorageError> {
-        for ids in ids.chunks(IDS_PER_FILE) {
-            let start = ids[0].offset;
-            state_file::replace(&*self.location.storage, &self.path(start), &StoredId::encode_all(ids))?;
-            self.starts.insert(start);
-        }
+        let start = ids[0].offset;
+        state_file::replace(&*self.location.storage, &self.path(start), &StoredId::encode_all(ids))?;
+        self.starts.insert(start);
         Ok(())
     }
 

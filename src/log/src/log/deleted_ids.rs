@@ -202,12 +202,12 @@ impl Log {
     /// Tries again to save the ids whose write has failed. Blocks for file I/O.
     pub(crate) fn retry_saving_ids(&self) {
         let mut files = self.deleted_ids.files.lock();
-        if files.first_unsaved().is_none() {
+        if !files.has_unsaved() {
             return;
         }
         let _maintenance = self.maintenance.lock();
         if self.check_writable().is_ok() {
-            self.report_unsaved(files.retry());
+            self.report_unsaved(files.save());
         }
     }
 

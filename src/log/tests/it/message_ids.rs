@@ -205,7 +205,9 @@ fn ids_that_a_full_disk_refuses_stay_known_and_are_saved_later() {
         let disk = SimStorage::new(1);
         let manager = manager_on(&disk);
         let log = leader(&manager, "t", small());
-        commit(&manager, &log, "abcde");
+        for id in ["a", "b", "c", "d", "e"] {
+            commit(&manager, &log, id);
+        }
         log.delete_records(Offset(1)).unwrap();
         for before in [2, 4] {
             disk.fail_nth_on(".ids", &[OpKind::Write], 1, FaultError::NoSpace);
@@ -221,6 +223,32 @@ fn ids_that_a_full_disk_refuses_stay_known_and_are_saved_later() {
         let log = leader(&manager, "t", small());
         assert_eq!(write(&log, "abcde", 0), Ok(vec![0, 1, 2, 3, 4]));
     }
+}
+
+#[test]
+fn a_failed_retry_keeps_the_files_of_ids_that_were_written() {
+    let disk = SimStorage::new(1);
+    let manager = manager_on(&disk);
+    let log = leader(&manager, "t", small());
+    let epoch = LeaderEpoch(1);
+    let end = Offset(10_000);
+    log.begin_epoch(epoch, LogMode::Following).unwrap();
+    log.truncate_fully_and_start_at(end, epoch).unwrap();
+    let id = |offset: i64| StoredId { id: offset.to_be_bytes().into(), offset: Offset(offset), stored: NOW };
+    let all: Vec<StoredId> = (0..end.get()).map(id).collect();
+    log.restore_deleted_ids(all[..100].to_vec(), epoch).unwrap();
+
+    // These ids need three files. The second one fails, and so does the next write.
+    disk.fail_nth_on(".ids", &[OpKind::Write], 2, FaultError::NoSpace);
+    log.restore_deleted_ids(all[100..].to_vec(), epoch).unwrap();
+    disk.fail_nth_on(".ids", &[OpKind::Write], 1, FaultError::NoSpace);
+    manager.housekeeping(NOW);
+    assert_eq!(id_files(&disk, &log), 1);
+    assert!(ids_below(&log, end) == all);
+
+    manager.housekeeping(NOW.saturating_add_millis(HOUR / 2));
+    assert_eq!(id_files(&disk, &log), 3);
+    assert!(ids_below(&log, end) == all);
 }
 
 #[test]
