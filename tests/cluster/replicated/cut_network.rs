@@ -52,6 +52,7 @@ fn a_disconnected_leader_acknowledges_nothing_and_truncates_its_log() {
         "a disconnected leader has acknowledged a record"
     );
     assert_eq!(reader.line_within(Duration::ZERO), None, "a disconnected leader has reported its old end");
+    assert!(reader.is_running(), "it retries: {}", reader.stderr_text());
     drop(reader);
 
     namespaces.mend(old);

@@ -167,7 +167,8 @@ impl Heartbeats {
                             self.clock.heard(answer.controller_time_ms, sent);
                         }
                         if let Some(heartbeat) = answer.heartbeat {
-                            next = Instant::now() + self.handle_answer(heartbeat);
+                            let sent = sent.unwrap_or_else(Instant::now);
+                            next = Instant::now() + self.handle_answer(heartbeat, sent);
                         }
                     }
                     Ok(SessionEvent::HeartbeatDue) => session.beat(self.beat()),
@@ -213,7 +214,7 @@ impl Heartbeats {
             })
             .await?;
         self.clock.heard(answer.controller_time_ms, sent);
-        self.handle_answer(answer);
+        self.handle_answer(answer, sent);
         Ok(())
     }
 
@@ -229,11 +230,11 @@ impl Heartbeats {
     }
 
     /// Handles an answer. Returns the pause before the next heartbeat.
-    fn handle_answer(&mut self, answer: internal::BrokerHeartbeatResponse) -> Duration {
+    fn handle_answer(&mut self, answer: internal::BrokerHeartbeatResponse, sent: Instant) -> Duration {
         let status = BrokerStatus { fenced: answer.fenced, may_shutdown: answer.may_shutdown };
         self.last_answer = Instant::now();
         self.is_silence_logged = false;
-        self.link.answered(answer.fenced);
+        self.link.answered(answer.fenced, sent);
         let before = self.status.send_replace(status);
         if before.fenced != status.fenced {
             tracing::info!(broker = %self.identity.node_id, fenced = status.fenced, "the controllers changed the state of this broker");

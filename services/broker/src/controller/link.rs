@@ -65,9 +65,10 @@ impl ControllerLink {
         self.lock_confirmed().is_some_and(|at| at.elapsed() < due)
     }
 
-    /// Records the answer to a heartbeat.
-    pub(super) fn answered(&self, fenced: bool) {
-        *self.lock_confirmed() = (!fenced).then(Instant::now);
+    /// Records the answer to a heartbeat. It counts from when that was `sent`, because the process may have been
+    /// frozen since then.
+    pub(super) fn answered(&self, fenced: bool, sent: Instant) {
+        *self.lock_confirmed() = (!fenced).then_some(sent);
     }
 
     fn lock_confirmed(&self) -> parking_lot::MutexGuard<'_, Option<Instant>> {

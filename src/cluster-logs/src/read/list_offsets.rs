@@ -3,6 +3,7 @@
 use super::{SETTLE_TIMEOUT, check_routing, read_bound};
 use crate::local::LocalBroker;
 use crate::logs::MAX_PARTITIONS;
+use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,8 +29,9 @@ const MAX_EMPTY_READS: usize = 4;
 
 /// How many partitions of a request are served at the same time.
 const AT_ONCE: usize = 16;
-/// How long a request waits for other replicas if no controller confirms this broker.
-const REPLICAS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for other replicas if no controller confirms this broker. A coordinator
+/// waits twice as long for the whole answer.
+const REPLICAS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves ListOffsets.
 pub async fn list_offsets(
@@ -48,9 +50,9 @@ pub async fn list_offsets(
     }
     settle(&local, &request.partitions).await;
     let local = &*local;
-    let until = Instant::now() + REPLICAS_TIMEOUT;
-    let look_up = |wanted: v1::ListOffsetsPartition| async move {
-        match offset_of(local, &wanted, bound, until).await {
+    let leaderships = check_leaderships(local, &request.partitions).await;
+    let look_up = |(wanted, leadership): (v1::ListOffsetsPartition, Result<(), ApiError>)| async move {
+        match offset_of(local, &wanted, bound, leadership).await {
             Ok(result) => Ok(result),
             Err(error) if is_single => Err(error),
             Err(error) => Ok(v1::ListOffsetsResult {
@@ -66,7 +68,8 @@ pub async fn list_offsets(
             }),
         }
     };
-    let results = stream::iter(request.partitions).map(look_up).buffered(AT_ONCE).try_collect().await?;
+    let partitions = request.partitions.into_iter().zip(leaderships);
+    let results = stream::iter(partitions).map(look_up).buffered(AT_ONCE).try_collect().await?;
     Ok(v1::ListOffsetsResponse { results })
 }
 
@@ -81,11 +84,34 @@ async fn settle(local: &LocalBroker, partitions: &[v1::ListOffsetsPartition]) {
     }
 }
 
+/// Returns an error for each partition that another broker may lead by now. The checks run at the same time, so
+/// that a silent replica delays no other partition.
+async fn check_leaderships(
+    local: &LocalBroker,
+    partitions: &[v1::ListOffsetsPartition],
+) -> Vec<Result<(), ApiError>> {
+    if local.controller.is_confirmed() {
+        return vec![Ok(()); partitions.len()];
+    }
+    let until = Instant::now() + REPLICAS_TIMEOUT;
+    let mut checks = Vec::new();
+    for wanted in partitions {
+        checks.push(async move {
+            if wanted.spec() == v1::OffsetSpec::Earliest {
+                return Ok(());
+            }
+            let partition = local.engine.led_here(&wanted.topic, wanted.partition)?;
+            rule_out_newer_leader(&local.engine, &partition, until).await
+        });
+    }
+    join_all(checks).await
+}
+
 async fn offset_of(
     local: &LocalBroker,
     wanted: &v1::ListOffsetsPartition,
     bound: ReadBound,
-    until: Instant,
+    leadership: Result<(), ApiError>,
 ) -> Result<v1::ListOffsetsResult, ApiError> {
     let spec = v1::OffsetSpec::try_from(wanted.spec)
         .map_err(|_| ApiError::invalid("spec", format!("{} is not a valid offset spec", wanted.spec)))?;
@@ -129,9 +155,7 @@ async fn offset_of(
             return Err(errors::offset_not_available(&partition));
         }
         // So may a later one. A caller that reads up to this end would miss acknowledged records.
-        if !local.controller.is_confirmed() {
-            rule_out_newer_leader(&local.engine, &partition, until).await?;
-        }
+        leadership?;
     }
     let (offset, timestamp) = found.unwrap_or((Offset::NONE, Timestamp::NONE));
     Ok(v1::ListOffsetsResult {

@@ -7,9 +7,10 @@ use futures_util::future::try_join_all;
 use std::sync::Arc;
 use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::ReadReplicaResponse;
 use tokio::time::{Instant, timeout_at};
 
-/// Checks that no other member of the ISR has records of a later leader epoch. A later leader is such a member.
+/// Checks that no other replica has records of a later leader epoch, or a higher high watermark.
 ///
 /// Errors: `LEADER_NOT_AVAILABLE` if one has, or does not answer before `until`.
 pub async fn rule_out_newer_leader(
@@ -17,13 +18,16 @@ pub async fn rule_out_newer_leader(
     partition: &Partition,
     until: Instant,
 ) -> Result<(), ApiError> {
-    let role = Arc::clone(&partition.role());
-    let epoch = role.leader_epoch;
+    let epoch = partition.role().leader_epoch;
+    let is_newer = move |state: &ReadReplicaResponse| {
+        LeaderEpoch(state.last_epoch) > epoch
+            || Offset(state.high_watermark) > partition.log().high_watermark()
+    };
     let ask = |broker: BrokerId| async move {
         let state = other_replicas::read(engine, partition, broker, Offset::ZERO, None, 0);
         let why = match timeout_at(until, state).await {
-            Ok(Ok(state)) if LeaderEpoch(state.last_epoch) <= epoch => return Ok(()),
-            Ok(Ok(_)) => "has newer records",
+            Ok(Ok(state)) if is_newer(&state) => "has newer records",
+            Ok(Ok(_)) => return Ok(()),
             Ok(Err(_)) | Err(_) => "does not answer",
         };
         let message = format!(
@@ -34,7 +38,6 @@ pub async fn rule_out_newer_leader(
         );
         Err(ApiError::new(ErrorCode::LeaderNotAvailable, message))
     };
-    let others = role.isr.iter().copied().filter(|broker| *broker != engine.me);
-    let questions: Vec<_> = others.map(ask).collect();
+    let questions: Vec<_> = other_replicas::others(engine, partition).into_iter().map(ask).collect();
     try_join_all(questions).await.map(drop)
 }
