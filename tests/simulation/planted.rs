@@ -98,7 +98,7 @@ fn stored_seed(bug: Bug) -> Plan {
         | Bug::CommitOfAnybody
         | Bug::MoveBeforeGivenBack
         | Bug::DeliveryWithNewEpoch => without_safeguards(2),
-        Bug::TopicKnownByName => with_safeguards(2),
+        Bug::TopicKnownByName => with_safeguards(12),
         _ => without_safeguards(1),
     }
 }
