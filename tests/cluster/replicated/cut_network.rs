@@ -41,19 +41,11 @@ fn a_disconnected_leader_acknowledges_nothing_and_truncates_its_log() {
     };
     cluster.await_topic("t", "led by others", led_by_others);
     producer.next_acks(&partitions);
-    let whole_partition = ["consume", "t", "--partition", "0", "--from-beginning", "--until-end"];
-    let mut reader = RunningCommand::start_in(
-        Some(&namespaces.own(old)),
-        &[&whole_partition[..], &["--bootstrap", cluster.endpoint(old)]].concat(),
-    );
     assert_eq!(
         beside.line_within(Duration::from_secs(5)),
         None,
         "a disconnected leader has acknowledged a record"
     );
-    assert_eq!(reader.line_within(Duration::ZERO), None, "a disconnected leader has reported its old end");
-    assert!(reader.is_running(), "it retries: {}", reader.stderr_text());
-    drop(reader);
 
     namespaces.mend(old);
     cluster.await_in_sync("t");

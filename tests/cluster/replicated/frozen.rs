@@ -1,8 +1,10 @@
 //! A leading broker is frozen (SIGSTOP), and still considers itself the leader when it continues.
 
-use crate::harness::{Acknowledged, Cluster, ContinuousProducer, Pace, eventually, within};
+use crate::harness::{Acknowledged, Cluster, ContinuousProducer, Pace, eventually, refused, within};
 use std::time::Duration;
+use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{self, produce_request::Payload};
+use tonic::Code;
 
 /// Value of a record that only the old leader has.
 const TAIL: &str = "written by the old leader alone";
@@ -92,6 +94,43 @@ async fn unreplicated_records_of_an_old_leader_are_truncated() {
         !log.windows(TAIL.len()).any(|bytes| bytes == TAIL.as_bytes()),
         "the unreplicated records are truncated"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn without_controllers_a_leader_reports_its_end_only_while_the_other_replicas_answer() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic("t", 1, &[]);
+    let leader = cluster.await_in_sync("t")[0].leader;
+    let api = cluster.api(leader).await;
+    api.produce_values("t", 0, &["a"]).await.unwrap();
+    for controller in cluster.controller_ids() {
+        cluster.controller(controller).kill();
+    }
+    let misses_controllers = async {
+        let mut client = api.cluster.clone();
+        while !client.metadata(v1::MetadataRequest::default()).await.unwrap().get_ref().maybe_outdated {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    within("the leader misses its controllers", misses_controllers).await;
+    assert_eq!(api.end_offset("t", 0).await, 1);
+
+    // For all that the leader knows, this broker leads by now.
+    let other = cluster.broker_ids().into_iter().find(|broker| *broker != leader).unwrap();
+    cluster.broker(other).freeze();
+    let request = v1::ListOffsetsRequest {
+        partitions: vec![v1::ListOffsetsPartition { topic: "t".to_owned(), ..Default::default() }],
+        routing: v1::Routing::LeaderOnly.into(),
+        ..Default::default()
+    };
+    let answer = within("ListOffsets", api.consumer.clone().list_offsets(request)).await;
+    let error = refused(answer, Code::Unavailable, ErrorCode::LeaderNotAvailable);
+    assert!(error.message.contains(&format!("broker {other} does not answer")), "{error}");
+    assert_eq!(api.fetch("t", 0, 0).await.unwrap().high_watermark, 1);
+
+    cluster.broker(other).thaw();
+    assert_eq!(api.end_offset("t", 0).await, 1);
 }
 
 fn produce(acks: v1::Acks, value: &str) -> v1::ProduceRequest {
