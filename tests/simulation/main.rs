@@ -11,7 +11,8 @@
 //! -- --nocapture`. `THALWEG_SIM_SHOW=info` (or debug, trace) also prints the log of the services.
 //! `THALWEG_SIM_FAULTS=flipped-bit,old-copy` enables exactly these kinds of [`kinds::FaultKind`], except in
 //! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every
-//! second. With `THALWEG_SIM_TIER=1` every seed has an object store, and with `THALWEG_SIM_QUEUES=1` queues.
+//! second. With `THALWEG_SIM_TIER=1` every seed has an object store, with `THALWEG_SIM_QUEUES=1` queues, and with
+//! `THALWEG_SIM_BACKUPS=1` restore points.
 
 // `determinism.rs` replaces functions of the C library with Linux system calls.
 #![cfg(target_os = "linux")]
@@ -23,6 +24,7 @@ mod cluster;
 mod credentials;
 mod determinism;
 mod dice;
+mod drill;
 mod kinds;
 mod nemesis;
 mod net;
@@ -96,6 +98,7 @@ fn plan_of_set(seed: u64) -> Plan {
         schemas: plan.schemas || is_set("THALWEG_SIM_SCHEMAS"),
         delays: plan.delays || is_set("THALWEG_SIM_DELAYS"),
         tier: plan.tier || is_set("THALWEG_SIM_TIER"),
+        backups: plan.backups || is_set("THALWEG_SIM_BACKUPS"),
         ..plan
     }
 }
@@ -114,6 +117,7 @@ fn run_briefly(seeds: impl IntoIterator<Item = u64>, faults_for: Duration) {
                 || (plan.queues && outcome.deliveries == 0)
                 || (plan.schemas && outcome.schemas < 5)
                 || (plan.delays && outcome.delayed.min(outcome.conditions) < 5)
+                || (plan.backups && outcome.restores == 0)
             {
                 broken.push(plan.seed);
             }
@@ -186,6 +190,7 @@ fn a_seed_can_be_replayed() {
         queues: true,
         schemas: true,
         delays: true,
+        backups: true,
         ..Plan::new(seed)
     };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));
@@ -221,6 +226,7 @@ fn no_seed_shows_an_anomaly() {
         total.schemas += outcome.schemas;
         total.delayed += outcome.delayed;
         total.conditions += outcome.conditions;
+        total.restores += outcome.restores;
         if !outcome.anomalies.is_empty() {
             broken.push(plan.seed);
             total.anomalies.extend(outcome.anomalies);
@@ -228,7 +234,7 @@ fn no_seed_shows_an_anomaly() {
     });
     println!(
         "in all: {:.2} simulated hours, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} deliveries, {} schemas, {} delayed records, {} conditional writes, {} anomalies",
+         committed, {} deliveries, {} schemas, {} delayed records, {} conditional writes, {} restores, {} anomalies",
         total.simulated.as_secs_f64() / 3600.0,
         total.faults,
         total.sent,
@@ -240,6 +246,7 @@ fn no_seed_shows_an_anomaly() {
         total.schemas,
         total.delayed,
         total.conditions,
+        total.restores,
         total.anomalies.len()
     );
     assert_eq!(broken, [0; 0], "these seeds show anomalies");
@@ -247,6 +254,7 @@ fn no_seed_shows_an_anomaly() {
     assert!(total.transactions > 0, "no transaction was committed");
     assert!(total.deliveries > 0, "no queue has delivered a record");
     assert!(total.schemas > 0, "no schema was registered");
+    assert!(total.restores > 0, "no restore point was restored");
     assert!(
         total.delayed > 0 && total.conditions > 0,
         "no record was delayed, or no conditional write has won"
@@ -256,7 +264,7 @@ fn no_seed_shows_an_anomaly() {
 fn describe(plan: &Plan, outcome: &Outcome) {
     println!(
         "seed {}: {} simulated seconds, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} deliveries, {} schemas, {} delayed records, {} conditional writes, {} anomalies",
+         committed, {} deliveries, {} schemas, {} delayed records, {} conditional writes, {} restores, {} anomalies",
         plan.seed,
         outcome.simulated.as_secs(),
         outcome.faults,
@@ -269,6 +277,7 @@ fn describe(plan: &Plan, outcome: &Outcome) {
         outcome.schemas,
         outcome.delayed,
         outcome.conditions,
+        outcome.restores,
         outcome.anomalies.len()
     );
     for anomaly in outcome.anomalies.iter().take(20) {

@@ -87,6 +87,8 @@ pub struct Plan {
     pub kafka: bool,
     /// Whether the topics keep their old records in an object store.
     pub tier: bool,
+    /// Whether there are coordinators and restore points. Some points are restored after the run.
+    pub backups: bool,
     /// Name of the planted bug, if any.
     pub planted: Option<String>,
     /// Whether the safeguards that hide some planted bugs are disabled.
@@ -115,6 +117,7 @@ impl Plan {
             delays: false,
             kafka: false,
             tier: false,
+            backups: false,
             planted: None,
             safeguards_disabled: false,
             trace_network: false,
@@ -140,7 +143,20 @@ impl Plan {
         let queues = seed % 11 < 6;
         let schemas = !matches!(seed % 13, 0 | 5 | 6 | 9 | 10);
         let delays = !matches!(seed % 17, 0 | 5 | 6 | 9 | 10 | 13);
-        Plan { profile, kinds, groups, transactions, queues, schemas, delays, kafka, tier, ..Plan::new(seed) }
+        let backups = !matches!(seed % 19, 0 | 3 | 5 | 9 | 10 | 13 | 15 | 17);
+        Plan {
+            profile,
+            kinds,
+            groups,
+            transactions,
+            queues,
+            schemas,
+            delays,
+            kafka,
+            tier,
+            backups,
+            ..Plan::new(seed)
+        }
     }
 
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
@@ -182,6 +198,7 @@ impl Plan {
             delays,
             kafka,
             tier,
+            backups,
             planted,
             safeguards_disabled,
             trace_network,
@@ -191,6 +208,7 @@ impl Plan {
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
             "queues": queues, "schemas": schemas, "delays": delays, "kafka": kafka, "tier": tier,
+            "backups": backups,
             "planted": planted, "safeguards_disabled": safeguards_disabled, "trace_network": trace_network,
         })
         .to_string()
@@ -217,6 +235,7 @@ impl Plan {
             delays: value["delays"].as_bool()?,
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
+            backups: value["backups"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
             safeguards_disabled: value["safeguards_disabled"].as_bool()?,
             trace_network: value["trace_network"].as_bool()?,
@@ -249,6 +268,8 @@ pub struct Outcome {
     pub delayed: u64,
     /// Number of conditional writes that have won.
     pub conditions: u64,
+    /// Number of restore points that were restored.
+    pub restores: u64,
     /// Anomalies, one sentence each.
     pub anomalies: Vec<String>,
     /// Hash of all events.
@@ -272,6 +293,7 @@ impl Outcome {
             schemas,
             delayed,
             conditions,
+            restores,
             anomalies,
             digest,
             events,
@@ -279,7 +301,8 @@ impl Outcome {
         json!({
             "simulated": simulated.as_millis() as u64, "faults": faults, "sent": sent, "acknowledged": acknowledged,
             "read": read, "commits": commits, "transactions": transactions, "deliveries": deliveries, "schemas": schemas,
-            "delayed": delayed, "conditions": conditions, "anomalies": anomalies, "digest": digest, "events": events,
+            "delayed": delayed, "conditions": conditions, "restores": restores, "anomalies": anomalies,
+            "digest": digest, "events": events,
         })
         .to_string()
     }
@@ -300,6 +323,7 @@ impl Outcome {
             schemas: number("schemas")?,
             delayed: number("delayed")?,
             conditions: number("conditions")?,
+            restores: number("restores")?,
             anomalies: value["anomalies"]
                 .as_array()?
                 .iter()

@@ -58,6 +58,9 @@ fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
         | Bug::DeletedIdsForgotten
         | Bug::ConditionIgnoresUncommitted => (Profile::Mixed, &[]),
         Bug::TokenIsEnough | Bug::EarlyLocalDeletion => (Profile::Mixed, &[]),
+        Bug::RestoreTearsTransactions | Bug::PointOffsetsAhead | Bug::ExpiryDeletesNeededObjects => {
+            (Profile::Mixed, &[])
+        }
         Bug::SweepAfterRestore => {
             (Profile::Restores, &[FaultKind::LostControllers, FaultKind::OldControllers])
         }
@@ -116,6 +119,8 @@ fn needs_transactions(bug: Bug) -> bool {
             | Bug::TrustsAbortIndex
             | Bug::LostMarkerStays
             | Bug::NextMarkerDecides
+            | Bug::RestoreTearsTransactions
+            | Bug::PointOffsetsAhead
     )
 }
 
@@ -135,7 +140,7 @@ fn needs_delays(bug: Bug) -> bool {
     )
 }
 
-/// Returns the anomaly that a bug of queues, schemas, delays or conditions must cause.
+/// Returns the anomaly that a bug of queues, schemas, delays, conditions or backups must cause.
 fn own_anomaly(bug: Bug) -> Option<Kind> {
     match bug {
         Bug::QueueForgetsExpired | Bug::RetentionSkipsSilentQueue => Some(Kind::Undelivered),
@@ -151,6 +156,9 @@ fn own_anomaly(bug: Bug) -> Option<Kind> {
         Bug::CancelTooLate => Some(Kind::DeliveredAfterCancellation),
         Bug::ConditionIgnoresUncommitted => Some(Kind::TwoWinners),
         Bug::MessageIdsForgotten | Bug::DeletedIdsForgotten => Some(Kind::StoredRepeat),
+        Bug::RestoreTearsTransactions => Some(Kind::TornTransaction),
+        Bug::PointOffsetsAhead => Some(Kind::OffsetAhead),
+        Bug::ExpiryDeletesNeededObjects => Some(Kind::LostObject),
         _ => None,
     }
 }
@@ -161,7 +169,11 @@ pub fn stored_plan(bug: Bug) -> Plan {
     let transactions = needs_transactions(bug);
     let schemas = bug == Bug::SchemaIdReturns;
     let delays = needs_delays(bug);
-    let queues = own_anomaly(bug).is_some() && !schemas && !delays;
+    let backups = matches!(
+        bug,
+        Bug::RestoreTearsTransactions | Bug::PointOffsetsAhead | Bug::ExpiryDeletesNeededObjects
+    );
+    let queues = own_anomaly(bug).is_some() && !schemas && !delays && !backups;
     Plan {
         planted: Some(bug.name().to_owned()),
         profile,
@@ -171,6 +183,7 @@ pub fn stored_plan(bug: Bug) -> Plan {
         schemas,
         delays,
         transactions,
+        backups,
         tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
         faults_for: BUG_SECONDS,
         ..stored_seed(bug)

@@ -3,6 +3,7 @@
 use crate::checker::{Outcome as SendOutcome, Promise};
 use crate::cluster::Cluster;
 use crate::dice::Dice;
+use crate::drill::Drill;
 use crate::kinds::FaultKind;
 use crate::nemesis::Nemesis;
 use crate::plan::{Outcome, Plan, Profile};
@@ -77,6 +78,7 @@ fn drive(plan: &Plan) -> Outcome {
     let mut entered = (Phase::Setup, now);
     let mut restores = Vec::new();
     let mut next_restore = RESTORE_EVERY;
+    let mut drill = Drill::default();
     loop {
         determinism::set_now(now);
         if let Err(error) = cluster.step() {
@@ -87,6 +89,9 @@ fn drive(plan: &Plan) -> Outcome {
         if now >= next_restore {
             restores.extend(cluster.plan_restore(now));
             next_restore += RESTORE_EVERY;
+        }
+        if run_state.phase() < Phase::Drain {
+            drill.watch_store(now, &cluster);
         }
         if run_state.phase() != entered.0 {
             entered = (run_state.phase(), now);
@@ -152,6 +157,14 @@ fn drive(plan: &Plan) -> Outcome {
                 .push("not-healed: no replica has deleted records that are in the object store".to_owned());
         }
     }
+    let simulated = now;
+    let mut restored = 0;
+    if run_state.phase() == Phase::Done {
+        drill.keep_newest(now, &cluster);
+        let (count, found) = drill.run(plan, &run_state, &mut cluster, &mut now);
+        restored = count;
+        anomalies.extend(found);
+    }
     let history = run_state.history.borrow();
     let transactions = run_state.transactions.borrow();
     trace::add(&format!(
@@ -166,7 +179,7 @@ fn drive(plan: &Plan) -> Outcome {
     let durable =
         history.sends.iter().filter(|send| send.promise == Promise::FULL).filter(acknowledged).count();
     Outcome {
-        simulated: now,
+        simulated,
         faults: nemesis.injected(),
         sent: history.sends.len() as u64,
         acknowledged: durable as u64,
@@ -177,6 +190,7 @@ fn drive(plan: &Plan) -> Outcome {
         schemas: BTreeSet::from_iter(&run_state.schemas.borrow().named).len() as u64,
         delayed: run_state.delays.borrow().end.as_ref().map_or(0, |end| end.delivered.len() as u64),
         conditions: run_state.delays.borrow().end.as_ref().map_or(0, |end| end.written.len() as u64),
+        restores: restored,
         anomalies,
         digest,
         events,

@@ -129,6 +129,8 @@ pub struct RunState {
     pub delays: RefCell<checker::Delays>,
     /// The writes with message ids.
     pub message_ids: RefCell<checker::MessageIds>,
+    /// The events of the workload for backups.
+    pub backups: RefCell<checker::Backups>,
     /// Whether their records are deleted during the run.
     pub trims_message_ids: bool,
     /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
@@ -166,6 +168,7 @@ impl RunState {
             schemas: RefCell::default(),
             delays: RefCell::default(),
             message_ids: RefCell::default(),
+            backups: RefCell::default(),
             trims_message_ids,
             side_topics,
             rights: RefCell::default(),
@@ -232,6 +235,17 @@ impl RunState {
     /// Returns the simulated time.
     pub fn now(&self) -> Duration {
         determinism::now()
+    }
+
+    /// Looks at the events so far that concern restore points.
+    pub fn with_recorded<T>(&self, look: impl FnOnce(checker::Recorded<'_>) -> T) -> T {
+        look(checker::Recorded {
+            history: &self.history.borrow(),
+            transactions: &self.transactions.borrow(),
+            delays: &self.delays.borrow(),
+            schemas: &self.schemas.borrow(),
+            backups: &self.backups.borrow(),
+        })
     }
 
     /// Returns the anomalies of the recorded events. `reading_on`: also check readers that continue when

@@ -30,6 +30,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/delay.proto",
     "thalweg/v1/schema.proto",
     "thalweg/v1/transaction.proto",
+    "thalweg/v1/backup.proto",
     "thalweg/internal/v1/controller.proto",
     "thalweg/internal/v1/classic.proto",
     "thalweg/internal/v1/coordinator.proto",
@@ -40,6 +41,7 @@ const FILES: &[&str] = &[
     "thalweg/internal/v1/replication.proto",
     "thalweg/internal/v1/schema.proto",
     "thalweg/internal/v1/transaction.proto",
+    "thalweg/internal/v1/backup.proto",
 ];
 
 /// The messages with secrets. `secrets.rs` prints them without their fields.

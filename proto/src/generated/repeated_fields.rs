@@ -43,6 +43,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::RemoveAccessRulesRequest>() { const FIELDS: &[Field] = &[counted(1, "rules", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RescheduleDelayedRecordsRequest>() { const FIELDS: &[Field] = &[counted(2, "ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ResetOffsetsRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[]), inside(7, &[counted(1, "offsets", &[])])]; return FIELDS; }
+    if request == TypeId::of::<v1::RestoreBackupRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[]), counted(2, "new_names", &[]), counted(3, "except_topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreSetAsideRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreStoredTopicRequest>() { const FIELDS: &[Field] = &[counted(5, "configs", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreStoredTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[]), counted(3, "except_topics", &[]), counted(7, "configs", &[])]; return FIELDS; }

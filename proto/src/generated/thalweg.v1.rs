@@ -7968,6 +7968,703 @@ pub mod admin_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A restore point.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestorePoint {
+    /// Its id.
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// The id of the cluster that has taken it.
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The URL of its store.
+    #[prost(string, tag = "3")]
+    pub location: ::prost::alloc::string::String,
+    /// The moment that it shows, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub time_ms: i64,
+    /// Whether it has every partition up to that moment. Otherwise it is partial.
+    #[prost(bool, tag = "5")]
+    pub is_complete: bool,
+    /// Whether the cluster that responds has taken it.
+    #[prost(bool, tag = "6")]
+    pub is_own: bool,
+    /// The number of its topics, without internal ones.
+    #[prost(uint32, tag = "7")]
+    pub topic_count: u32,
+    /// The size of all its records. Points share most of them.
+    #[prost(uint64, tag = "8")]
+    pub bytes: u64,
+    /// What a partial point lacks: at most 100 entries.
+    #[prost(message, repeated, tag = "9")]
+    pub missing: ::prost::alloc::vec::Vec<MissingPart>,
+    /// The number of all missing parts.
+    #[prost(uint32, tag = "10")]
+    pub missing_count: u32,
+    /// The records that were deleted since the point before, and that no point has: at most 100 entries.
+    #[prost(message, repeated, tag = "11")]
+    pub gaps: ::prost::alloc::vec::Vec<UnsavedRecords>,
+    /// The number of all gaps.
+    #[prost(uint32, tag = "12")]
+    pub gap_count: u32,
+    /// Why the point cannot be read. If set, the numbers and lists are empty.
+    #[prost(string, tag = "13")]
+    pub error: ::prost::alloc::string::String,
+}
+/// Something that a partial restore point lacks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MissingPart {
+    /// A partition such as `orders-0`, or `@access`. The point has the partition's records of an earlier point.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The cause.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Records that were deleted before a restore point could save them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnsavedRecords {
+    /// The topic.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The first offset.
+    #[prost(int64, tag = "3")]
+    pub first_offset: i64,
+    /// The offset after the last one.
+    #[prost(int64, tag = "4")]
+    pub next_offset: i64,
+}
+/// Asks for a restore point.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateRestorePointRequest {
+    /// The ticket of the last response. 0 in the first call.
+    #[prost(uint64, tag = "1")]
+    pub ticket: u64,
+}
+/// The point, or the progress so far.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateRestorePointResponse {
+    /// The point. It may be partial. Absent: the upload goes on.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<RestorePoint>,
+    /// The value for the next call.
+    #[prost(uint64, tag = "2")]
+    pub ticket: u64,
+    /// The bytes that were uploaded for this point.
+    #[prost(uint64, tag = "3")]
+    pub uploaded_bytes: u64,
+    /// For how long commits were paused, at most, in microseconds.
+    #[prost(uint64, tag = "4")]
+    pub pause_us: u64,
+}
+/// Selects restore points.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRestorePointsRequest {
+    /// Only the points of the cluster with this id. Empty: those of all clusters.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// Only the points up to this time, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "2")]
+    pub time_ms: ::core::option::Option<i64>,
+    /// The most points: 1 to 1,000. 0: 20.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+}
+/// The newest of the selected points.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRestorePointsResponse {
+    /// The points, the newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub points: ::prost::alloc::vec::Vec<RestorePoint>,
+    /// The number of all selected points.
+    #[prost(uint32, tag = "2")]
+    pub total: u32,
+    /// The URLs of the stores that were searched.
+    #[prost(string, repeated, tag = "3")]
+    pub locations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What to restore.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreBackupRequest {
+    /// The names or ids of topics, at most 1,000. Each becomes a new topic, and gets the offsets of its groups. Empty: the
+    /// whole cluster is restored, which needs a cluster without topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// New names for some of `topics`, by their entry there.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub new_names: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The names of topics that a restore of the whole cluster leaves out, at most 1,000.
+    #[prost(string, repeated, tag = "3")]
+    pub except_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The cluster whose points are used. Needed if the stores have points of several clusters.
+    #[prost(string, tag = "4")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The id of the point. Absent: the newest complete one that has the topics.
+    #[prost(int64, optional, tag = "5")]
+    pub point_id: ::core::option::Option<i64>,
+    /// Use only points up to this time, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "6")]
+    pub time_ms: ::core::option::Option<i64>,
+    /// Whether a partial point may be used. Its transactions may be incomplete.
+    #[prost(bool, tag = "7")]
+    pub allow_partial: bool,
+    /// The number of replicas of each partition. Absent: as in the point, but at most the number of brokers.
+    #[prost(int32, optional, tag = "8")]
+    pub replication_factor: ::core::option::Option<i32>,
+    /// Whether a restore of the whole cluster leaves users, tokens, rules, roles and quotas as they are.
+    #[prost(bool, tag = "9")]
+    pub without_access: bool,
+    /// Whether `topics` are restored without the schemas of their cluster.
+    #[prost(bool, tag = "10")]
+    pub without_schemas: bool,
+    /// Checks the request and describes the restore, but changes nothing.
+    #[prost(bool, tag = "11")]
+    pub validate_only: bool,
+}
+/// The plan of a restore.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreBackupResponse {
+    /// The id of the restore. 0 with `validate_only`.
+    #[prost(uint64, tag = "1")]
+    pub restore_id: u64,
+    /// The point.
+    #[prost(message, optional, tag = "2")]
+    pub point: ::core::option::Option<RestorePoint>,
+    /// The topics, internal ones included: at most 10,000.
+    #[prost(message, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<RestoredTopic>,
+    /// The number of all topics.
+    #[prost(uint32, tag = "4")]
+    pub topic_count: u32,
+    /// What differs from the point, and what the user should do afterwards. One sentence each.
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the restore was in progress already.
+    #[prost(bool, tag = "6")]
+    pub is_joined: bool,
+}
+/// A topic of a restore.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredTopic {
+    /// Its name in the point.
+    #[prost(string, tag = "1")]
+    pub source_name: ::prost::alloc::string::String,
+    /// Its name in this cluster.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of its partitions.
+    #[prost(int32, tag = "3")]
+    pub partitions: i32,
+    /// The number of replicas of each partition.
+    #[prost(int32, tag = "4")]
+    pub replication_factor: i32,
+    /// The size of its records.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    /// Whether it has `backup.enable=false`, and so returns without records.
+    #[prost(bool, tag = "6")]
+    pub is_excluded: bool,
+}
+/// Asks for the state of the restore.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRestoreRequest {}
+/// The state of a restore.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeRestoreResponse {
+    /// Its id. 0 if the cluster has had none.
+    #[prost(uint64, tag = "1")]
+    pub restore_id: u64,
+    /// Its state.
+    #[prost(enumeration = "BackupRestoreState", tag = "2")]
+    pub state: i32,
+    /// The partitions that have all their records, while it runs.
+    #[prost(uint32, tag = "3")]
+    pub done_partitions: u32,
+    /// The partitions that it has created, while it runs.
+    #[prost(uint32, tag = "4")]
+    pub partitions: u32,
+    /// The bytes that are copied, while it runs.
+    #[prost(uint64, tag = "5")]
+    pub done_bytes: u64,
+    /// What fails at the moment: at most 100 entries. The brokers retry.
+    #[prost(message, repeated, tag = "6")]
+    pub failures: ::prost::alloc::vec::Vec<RestoreFailure>,
+    /// What a finished restore could not restore. One sentence each.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A part of a restore that fails.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreFailure {
+    /// The cause. It names the partition and the offsets, if it has any.
+    #[prost(string, tag = "1")]
+    pub message: ::prost::alloc::string::String,
+    /// Whether it lasts until somebody acts, as with a missing or damaged object.
+    #[prost(bool, tag = "2")]
+    pub is_lasting: bool,
+}
+/// Asks to cancel the restore.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRestoreRequest {}
+/// The restore is cancelled.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRestoreResponse {}
+/// The state of a cluster's backups.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupStatus {
+    /// Whether the broker that responds has a store to which it can write restore points.
+    #[prost(bool, tag = "1")]
+    pub is_enabled: bool,
+    /// The time between two scheduled points, in milliseconds. 0: points are only taken on request.
+    #[prost(uint64, tag = "2")]
+    pub interval_ms: u64,
+    /// The age of the newest complete point, in milliseconds. Absent: there is none.
+    #[prost(int64, optional, tag = "3")]
+    pub newest_complete_age_ms: ::core::option::Option<i64>,
+    /// The state of the restore in progress, or else of the last one.
+    #[prost(enumeration = "BackupRestoreState", tag = "4")]
+    pub restore_state: i32,
+}
+/// The states of a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BackupRestoreState {
+    /// The cluster has had no restore.
+    Unspecified = 0,
+    /// Records are being copied. Clients cannot use its topics.
+    Running = 1,
+    /// Its topics are served.
+    Finished = 2,
+    /// It was cancelled.
+    Cancelled = 3,
+}
+impl BackupRestoreState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "BACKUP_RESTORE_STATE_UNSPECIFIED",
+            Self::Running => "BACKUP_RESTORE_STATE_RUNNING",
+            Self::Finished => "BACKUP_RESTORE_STATE_FINISHED",
+            Self::Cancelled => "BACKUP_RESTORE_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BACKUP_RESTORE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "BACKUP_RESTORE_STATE_RUNNING" => Some(Self::Running),
+            "BACKUP_RESTORE_STATE_FINISHED" => Some(Self::Finished),
+            "BACKUP_RESTORE_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod backup_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Backups. A restore point has the whole cluster as it was at one moment: records, settings, group offsets, queues,
+    /// delayed records, schemas and access data. The brokers' settings name the object store.
+    ///
+    /// Any broker accepts every call. Only super users may call.
+    /// Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    #[derive(Debug, Clone)]
+    pub struct BackupServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BackupServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BackupServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BackupServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BackupServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Takes a restore point. If the upload takes long, the response has no point yet: call again with its `ticket`.
+        /// Errors: POLICY_VIOLATION during a restore of the whole cluster.
+        pub async fn create_restore_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateRestorePointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateRestorePointResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.BackupService/CreateRestorePoint";
+            let method = GrpcMethod::new("thalweg.v1.BackupService", "CreateRestorePoint");
+            let codec = crate::unary::Codec::decoding::<super::CreateRestorePointResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Lists restore points, the newest first.
+        pub async fn list_restore_points(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRestorePointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRestorePointsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.BackupService/ListRestorePoints";
+            let method = GrpcMethod::new("thalweg.v1.BackupService", "ListRestorePoints");
+            let codec = crate::unary::Codec::decoding::<super::ListRestorePointsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Begins a restore. The brokers continue it by themselves, also after a restart. While it runs, the same request
+        /// joins it. A refused request has changed nothing.
+        /// Errors: INVALID_REQUEST, UNKNOWN_TOPIC, TOPIC_ALREADY_EXISTS, POLICY_VIOLATION, INVALID_REPLICATION_FACTOR.
+        pub async fn restore_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBackupResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.BackupService/RestoreBackup";
+            let method = GrpcMethod::new("thalweg.v1.BackupService", "RestoreBackup");
+            let codec = crate::unary::Codec::decoding::<super::RestoreBackupResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Describes the restore in progress, or else the last one.
+        pub async fn describe_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRestoreResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.BackupService/DescribeRestore";
+            let method = GrpcMethod::new("thalweg.v1.BackupService", "DescribeRestore");
+            let codec = crate::unary::Codec::decoding::<super::DescribeRestoreResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Ends the restore in progress, and deletes its unfinished topics.
+        /// Errors: POLICY_VIOLATION if there is none.
+        pub async fn cancel_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRestoreResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.BackupService/CancelRestore";
+            let method = GrpcMethod::new("thalweg.v1.BackupService", "CancelRestore");
+            let codec = crate::unary::Codec::decoding::<super::CancelRestoreResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+    }
+}
+/// Generated server implementations.
+pub mod backup_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BackupServiceServer.
+    #[async_trait]
+    pub trait BackupService: std::marker::Send + std::marker::Sync + 'static {
+        /// Takes a restore point. If the upload takes long, the response has no point yet: call again with its `ticket`.
+        /// Errors: POLICY_VIOLATION during a restore of the whole cluster.
+        async fn create_restore_point(
+            &self,
+            request: tonic::Request<super::CreateRestorePointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateRestorePointResponse>,
+            tonic::Status,
+        >;
+        /// Lists restore points, the newest first.
+        async fn list_restore_points(
+            &self,
+            request: tonic::Request<super::ListRestorePointsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRestorePointsResponse>,
+            tonic::Status,
+        >;
+        /// Begins a restore. The brokers continue it by themselves, also after a restart. While it runs, the same request
+        /// joins it. A refused request has changed nothing.
+        /// Errors: INVALID_REQUEST, UNKNOWN_TOPIC, TOPIC_ALREADY_EXISTS, POLICY_VIOLATION, INVALID_REPLICATION_FACTOR.
+        async fn restore_backup(
+            &self,
+            request: tonic::Request<super::RestoreBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBackupResponse>,
+            tonic::Status,
+        >;
+        /// Describes the restore in progress, or else the last one.
+        async fn describe_restore(
+            &self,
+            request: tonic::Request<super::DescribeRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRestoreResponse>,
+            tonic::Status,
+        >;
+        /// Ends the restore in progress, and deletes its unfinished topics.
+        /// Errors: POLICY_VIOLATION if there is none.
+        async fn cancel_restore(
+            &self,
+            request: tonic::Request<super::CancelRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRestoreResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Backups. A restore point has the whole cluster as it was at one moment: records, settings, group offsets, queues,
+    /// delayed records, schemas and access data. The brokers' settings name the object store.
+    ///
+    /// Any broker accepts every call. Only super users may call.
+    /// Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    #[derive(Debug)]
+    pub struct BackupServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BackupServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BackupServiceServer<T>
+    where
+        T: BackupService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
+            match req.uri().path() {
+                "/thalweg.v1.BackupService/CreateRestorePoint" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_restore_point(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.BackupService/ListRestorePoints" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::list_restore_points(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.BackupService/RestoreBackup" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::restore_backup(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.BackupService/DescribeRestore" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_restore(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.BackupService/CancelRestore" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::cancel_restore(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BackupServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.v1.BackupService";
+    impl<T> tonic::server::NamedService for BackupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Has no options.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeClusterRequest {}
@@ -8022,6 +8719,9 @@ pub struct DescribeClusterResponse {
     /// kind. The cluster works anyway. Empty for a caller who may not describe the cluster.
     #[prost(message, repeated, tag = "15")]
     pub durability_warnings: ::prost::alloc::vec::Vec<DurabilityWarning>,
+    /// The state of the backups. Absent for a caller who may not describe the cluster.
+    #[prost(message, optional, tag = "16")]
+    pub backup: ::core::option::Option<BackupStatus>,
 }
 /// The topics that have the same risk of losing records. Only internal topics and those that the caller may
 /// describe are counted.
@@ -8405,6 +9105,8 @@ pub enum ProblemKind {
     ObjectStore = 8,
     /// Retention waits for a queue that does not read the topic, or that is so far behind that records will be deleted.
     HeldRetention = 9,
+    /// The newest complete restore point is too old, or a restore cannot continue.
+    Backup = 10,
 }
 impl ProblemKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8423,6 +9125,7 @@ impl ProblemKind {
             Self::UnknownOutcome => "PROBLEM_KIND_UNKNOWN_OUTCOME",
             Self::ObjectStore => "PROBLEM_KIND_OBJECT_STORE",
             Self::HeldRetention => "PROBLEM_KIND_HELD_RETENTION",
+            Self::Backup => "PROBLEM_KIND_BACKUP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8438,6 +9141,7 @@ impl ProblemKind {
             "PROBLEM_KIND_UNKNOWN_OUTCOME" => Some(Self::UnknownOutcome),
             "PROBLEM_KIND_OBJECT_STORE" => Some(Self::ObjectStore),
             "PROBLEM_KIND_HELD_RETENTION" => Some(Self::HeldRetention),
+            "PROBLEM_KIND_BACKUP" => Some(Self::Backup),
             _ => None,
         }
     }

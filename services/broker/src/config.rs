@@ -77,6 +77,32 @@ pub struct BrokerConfig {
     pub http: Option<HttpConfig>,
     /// The object store for old records.
     pub store: StoreConfig,
+    /// The object stores and the schedule of backups.
+    pub backup: BackupConfig,
+}
+
+/// The backups of a cluster. All its brokers need the same values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupConfig {
+    /// The store to which restore points are written. Default: there is none.
+    pub location: Option<StoreLocation>,
+    /// A further store from which restores read.
+    pub restore_from: Option<StoreLocation>,
+    /// The time between two scheduled points, at least 100 ms. `None`: points are only taken on request.
+    pub interval: Option<Duration>,
+    /// How far back a restore can go.
+    pub retention: Duration,
+}
+
+impl Default for BackupConfig {
+    fn default() -> BackupConfig {
+        BackupConfig {
+            location: None,
+            restore_from: None,
+            interval: Some(Duration::from_secs(5 * 60)),
+            retention: Duration::from_secs(7 * 24 * 3600),
+        }
+    }
 }
 
 /// The object store for topics with `remote.storage.enable`. All brokers of a cluster need the same values.
@@ -197,6 +223,7 @@ impl BrokerConfig {
             kafka: None,
             http: None,
             store: StoreConfig::default(),
+            backup: BackupConfig::default(),
         }
     }
 
@@ -244,6 +271,10 @@ impl BrokerConfig {
         }
         if !(Duration::from_millis(10)..=Duration::from_secs(3600)).contains(&self.store.interval) {
             return wrong("store.interval", "must be between 10 ms and one hour".to_owned());
+        }
+        let backup_intervals = Duration::from_millis(100)..=Duration::from_secs(365 * 24 * 3600);
+        if self.backup.interval.is_some_and(|interval| !backup_intervals.contains(&interval)) {
+            return wrong("backup.interval", "must be between 100 ms and one year".to_owned());
         }
         if self.store.is_default && self.store.location.is_none() {
             return wrong("store.is_default", "needs an object store".to_owned());

@@ -6,6 +6,7 @@ use crate::access::{AccessControl, owned};
 use crate::config::BrokerConfig;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_backups::{BackupSettings, Backups, Readers};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::WriteHooks;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs, LocalBroker};
@@ -46,6 +47,8 @@ pub struct Features {
     pub searches: Arc<Searches>,
     /// The parts of tiered storage that concern more than one partition.
     pub tiering: Arc<Tiering>,
+    /// Restore points and restores.
+    pub backups: Arc<Backups>,
 }
 
 impl Features {
@@ -55,6 +58,7 @@ impl Features {
         local: &Arc<LocalBroker>,
         access: Arc<AccessControl>,
         dialer: Dialer,
+        backups: BackupSettings,
         supervisor: &Supervisor,
     ) -> Features {
         let coordinators = Arc::new(CoordinatorClient::new(local, dialer));
@@ -77,9 +81,21 @@ impl Features {
         let registry = Arc::new(RegistryAdapter(schemas.clone()));
         let searches = Arc::new(Searches::new(local.clone(), logs.clone(), registry.clone()));
         let offsets = Arc::new(GroupsAdapter(groups.clone()));
+        let backups = Arc::new(Backups::new(local.clone(), offsets.clone(), backups));
         let tiering =
             Arc::new(Tiering::new(local.clone(), logs.clone(), offsets, registry, config.store.is_default));
-        Features { logs, transactions, schemas, delays, groups, queues, held_retention, searches, tiering }
+        Features {
+            logs,
+            transactions,
+            schemas,
+            delays,
+            groups,
+            queues,
+            held_retention,
+            searches,
+            tiering,
+            backups,
+        }
     }
 }
 
@@ -143,8 +159,20 @@ impl SchemaBackup for RegistryAdapter {
     }
 }
 
-/// Consumer groups, as tiering uses them.
+/// Consumer groups, as tiering and backups use them.
 struct GroupsAdapter(Arc<Groups>);
+
+impl Readers for GroupsAdapter {
+    fn restore_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+        is_queue: bool,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        let kind = if is_queue { v1::GroupKind::Queue } else { v1::GroupKind::Unspecified };
+        self.0.restore_offsets(caller, request, kind)
+    }
+}
 
 impl GroupOffsets for GroupsAdapter {
     fn list_groups<'a>(
@@ -168,7 +196,7 @@ impl GroupOffsets for GroupsAdapter {
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        self.0.restore_offsets(caller, request)
+        self.0.restore_offsets(caller, request, v1::GroupKind::Unspecified)
     }
 
     fn commit_offsets<'a>(

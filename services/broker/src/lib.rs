@@ -28,8 +28,9 @@ pub use broker::{
     Broker, BrokerError, BrokerHandle, BrokerSeams, Port, ServeError, StartError, WallClock, serve,
 };
 pub use config::{
-    BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, HttpConfig, KafkaConfig,
-    ReplicationConfig, StoreConfig,
+    BackupConfig, BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, HttpConfig,
+    KafkaConfig, ReplicationConfig, StoreConfig,
 };
+pub use thalweg_backups::Store as BackupStore;
 pub use thalweg_partition::replicas;
 pub use thalweg_tier::{ObjectStore, StoreLocation};

@@ -9,6 +9,7 @@ use crate::health::warnings::SecurityWarnings;
 use crate::operations::Operations;
 use futures_util::FutureExt;
 use std::sync::Arc;
+use thalweg_backups::BackupSettings;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_cluster_logs::LocalBroker;
 use thalweg_partition::Engine;
@@ -52,6 +53,14 @@ pub struct Parts {
     pub dialer: Dialer,
 }
 
+/// What the parts need to reach other processes.
+pub struct Outside {
+    /// Opens connections to other servers.
+    pub dialer: Dialer,
+    /// The stores for backups.
+    pub backups: BackupSettings,
+}
+
 impl Parts {
     /// What the uploads to the object store need. The store gets the schemas before the records that name them.
     pub fn tier_context(&self) -> Arc<TierContext> {
@@ -73,7 +82,7 @@ impl Parts {
         controller: Arc<ControllerLink>,
         metadata: Arc<MetadataStore>,
         replicas: Arc<ReplicaManager>,
-        dialer: Dialer,
+        Outside { dialer, backups }: Outside,
         supervisor: &Supervisor,
     ) -> Arc<Parts> {
         let config = Arc::new(config);
@@ -106,7 +115,8 @@ impl Parts {
         let tier = tier_context(&engine, &controller);
         let local =
             Arc::new(LocalBroker::new(config.of_logs(), Arc::clone(&engine), controller.clone(), tier));
-        let features = Features::new(&config, &local, Arc::clone(&access), dialer.clone(), supervisor);
+        let features =
+            Features::new(&config, &local, Arc::clone(&access), dialer.clone(), backups, supervisor);
         let warnings = Arc::new(SecurityWarnings::new(Arc::clone(&config), Arc::clone(&engine)));
         let operations = Operations::new(
             &local,

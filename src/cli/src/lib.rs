@@ -89,6 +89,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Transaction(args) => admin::transaction(&global, args).await,
         Command::Log(args) => records::log(&global, args),
         Command::Cluster(args) => admin::cluster(&global, args).await,
+        Command::Backup(args) => admin::backup(&global, args).await,
         Command::Health(args) => admin::health(&global, args).await,
         Command::Bench(args) => traced("thalweg-bench", records::bench(&global, args)).await,
         Command::Cert(args) => admin::cert(&global, args.command),

@@ -17,7 +17,7 @@ pub mod group;
 pub mod ids;
 pub mod message_id;
 pub mod metadata;
-mod msgpack;
+pub mod msgpack;
 pub mod partitioner;
 pub mod pattern;
 pub mod planted;

@@ -1,4 +1,4 @@
-//! MessagePack with field names: the encoding of metadata and of the records of groups.
+//! MessagePack with field names: the encoding of metadata, of the records of groups and of restore points.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -8,13 +8,13 @@ use serde::de::DeserializeOwned;
 const MAX_DEPTH: usize = 32;
 
 /// Appends the encoded value to `bytes`.
-pub(crate) fn write(bytes: &mut Vec<u8>, value: &impl Serialize) {
+pub fn write(bytes: &mut Vec<u8>, value: &impl Serialize) {
     rmp_serde::encode::write_named(bytes, value)
         .expect("writing to memory cannot fail, and every list and map of ours knows its length");
 }
 
 /// Decodes the first value of `bytes`. Also returns the bytes after it.
-pub(crate) fn read<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<(T, &[u8]), rmp_serde::decode::Error> {
+pub fn read<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<(T, &[u8]), rmp_serde::decode::Error> {
     // Lengths in the input cannot be trusted. serde allocates at most 1 MiB before it has read the elements.
     let mut reader = rmp_serde::Deserializer::new(&mut bytes);
     reader.set_max_depth(MAX_DEPTH);

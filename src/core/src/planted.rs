@@ -104,11 +104,17 @@ pub enum Bug {
     DeletedIdsForgotten,
     /// A follower of a compacted log takes the age of its last segment for the time when it was last complete.
     CopyLooksComplete,
+    /// A restore aborts every open transaction, also if its commit was decided and other partitions have it.
+    RestoreTearsTransactions,
+    /// A restore point ends a log before its oldest open transaction, but has all of `__consumer_offsets`.
+    PointOffsetsAhead,
+    /// Expiry deletes all objects that were uploaded for an expired point, although later points need them.
+    ExpiryDeletesNeededObjects,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 45] = [
+    pub const ALL: [Bug; 48] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -154,6 +160,9 @@ impl Bug {
         Bug::MessageIdsForgotten,
         Bug::DeletedIdsForgotten,
         Bug::CopyLooksComplete,
+        Bug::RestoreTearsTransactions,
+        Bug::PointOffsetsAhead,
+        Bug::ExpiryDeletesNeededObjects,
     ];
 
     /// The name of the bug.
@@ -204,6 +213,9 @@ impl Bug {
             Bug::MessageIdsForgotten => "message-ids-forgotten",
             Bug::DeletedIdsForgotten => "deleted-ids-forgotten",
             Bug::CopyLooksComplete => "copy-looks-complete",
+            Bug::RestoreTearsTransactions => "restore-tears-transactions",
+            Bug::PointOffsetsAhead => "point-offsets-ahead",
+            Bug::ExpiryDeletesNeededObjects => "expiry-deletes-needed-objects",
         }
     }
 

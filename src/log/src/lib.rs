@@ -55,8 +55,8 @@ pub use error::{AppendError, OpenError, ReadError, StorageError};
 pub use id_files::StoredId;
 pub use index::aborted::AbortedTransaction;
 pub use log::{
-    Appended, CutFile, DamagedRange, Fenced, Found, IdPage, Log, LogMode, LogPosition, LogRead,
-    MAX_READ_BYTES, NextUpload, ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
+    Appended, CleaningLimit, CutFile, DamagedRange, Fenced, Found, IdPage, Log, LogMode, LogPosition,
+    LogRead, MAX_READ_BYTES, NextUpload, ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
 };
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,

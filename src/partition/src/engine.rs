@@ -110,10 +110,10 @@ impl Engine {
 
     /// Whether the partition belongs to the topic that has its name now. The partitions follow the metadata a
     /// moment later. So for a moment after a topic was deleted and created again, the partitions of the
-    /// deleted topic are still here.
+    /// deleted topic are still here. A partition that is being restored belongs to no topic yet.
     pub fn is_current(&self, partition: &Partition) -> bool {
         let known = self.known_topic(partition.topic_partition().topic.as_str());
-        known.is_some_and(|known| known.id == partition.topic_id())
+        known.is_some_and(|known| known.id == partition.topic_id()) && !partition.role().settings.is_restoring
     }
 
     /// The id and partition count of the topic with this name.
@@ -137,6 +137,10 @@ impl Engine {
             )
             .with_field("partition");
         };
+        if found.is_restoring() {
+            let message = format!("topic \"{topic}\" is being restored from a backup; retry");
+            return ApiError::new(ErrorCode::LeaderNotAvailable, message);
+        }
         if state.leader == BrokerId::NONE {
             let message = format!("partition {topic}-{partition} has no leader at the moment; retry");
             return ApiError::new(ErrorCode::LeaderNotAvailable, message);

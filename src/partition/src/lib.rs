@@ -17,6 +17,7 @@
 pub mod append;
 pub mod bulk_reads;
 pub mod connections;
+pub mod copy;
 mod deleted_ids;
 pub mod engine;
 pub mod errors;

@@ -25,11 +25,13 @@ pub enum ProblemKind {
     ObjectStore,
     /// Retention waits for a queue that does not read the topic, or that is far behind.
     HeldRetention,
+    /// The newest complete restore point is too old, or a restore cannot continue.
+    Backup,
 }
 
 impl ProblemKind {
     /// Every kind.
-    pub const ALL: [ProblemKind; 9] = [
+    pub const ALL: [ProblemKind; 10] = [
         ProblemKind::DamagedData,
         ProblemKind::DataSetAside,
         ProblemKind::FullDisk,
@@ -39,6 +41,7 @@ impl ProblemKind {
         ProblemKind::UnknownOutcome,
         ProblemKind::ObjectStore,
         ProblemKind::HeldRetention,
+        ProblemKind::Backup,
     ];
 
     /// The kind's name in metrics and in the broker's log.
@@ -53,6 +56,7 @@ impl ProblemKind {
             ProblemKind::UnknownOutcome => "unknown_outcome",
             ProblemKind::ObjectStore => "object_store",
             ProblemKind::HeldRetention => "held_retention",
+            ProblemKind::Backup => "backup",
         }
     }
 }

@@ -4,6 +4,7 @@ use thalweg_core::Timestamp;
 use thalweg_core::batch::TimestampType;
 use thalweg_core::compression::Compression;
 use thalweg_core::config::TopicConfig;
+use thalweg_core::metadata::TopicImage;
 use thalweg_log::LogConfig;
 
 /// The settings that a leader checks a batch against.
@@ -27,6 +28,8 @@ pub struct TopicSettings {
     pub keys_required: bool,
     /// What happens with the object store.
     pub tier_mode: TierMode,
+    /// Whether the topic is being restored. Its leaders then take only [copied](crate::copy) batches.
+    pub is_restoring: bool,
 }
 
 /// What a topic does with the object store.
@@ -66,11 +69,17 @@ impl From<&TopicConfig> for TopicSettings {
                 false if config.remote_log_delete_on_disable => TierMode::Deleting,
                 false => TierMode::Off,
             },
+            is_restoring: false,
         }
     }
 }
 
 impl TopicSettings {
+    /// The settings of a topic in its present state.
+    pub fn of(topic: &TopicImage) -> TopicSettings {
+        TopicSettings { is_restoring: topic.is_restoring(), ..TopicSettings::from(&*topic.config) }
+    }
+
     /// Whether a record with this timestamp may be appended at `now`.
     pub fn allows(&self, timestamp: Timestamp, now: Timestamp) -> bool {
         // A record without a timestamp has no age.

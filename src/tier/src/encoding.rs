@@ -14,8 +14,11 @@ const FORMAT: u8 = 1;
 /// A range of an object, with the checksum of its bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Extent {
+    /// The place of its first byte.
     pub position: u64,
+    /// The number of its bytes.
     pub len: u32,
+    /// Their CRC-32C.
     pub crc: u32,
 }
 
@@ -23,13 +26,13 @@ impl Extent {
     /// The size of an encoded extent.
     pub const BYTES: usize = 16;
 
-    pub fn encode(self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
         out.put_u64(self.position);
         out.put_u32(self.len);
         out.put_u32(self.crc);
     }
 
-    pub fn decode(bytes: &mut Bytes) -> Option<Extent> {
+    pub(crate) fn decode(bytes: &mut Bytes) -> Option<Extent> {
         let position = bytes.try_get_u64().ok()?;
         let len = bytes.try_get_u32().ok()?;
         let crc = bytes.try_get_u32().ok()?;
@@ -108,12 +111,7 @@ pub async fn get_checked<T>(
     key: &Path,
     decode: impl FnOnce(Bytes) -> Option<T>,
 ) -> Result<T, TierError> {
-    let failed = |error| TierError::of_store(key, error);
-    let found = store.get(key).await.map_err(failed)?;
-    if found.meta.size > MAX_BYTES as u64 {
-        return Err(TierError::Damaged(key.clone()));
-    }
-    unseal(key, &found.bytes().await.map_err(failed)?, decode)
+    unseal(key, &crate::objects::get(store, key).await?, decode)
 }
 
 fn checksum(key: &Path, bytes: &[u8]) -> u32 {

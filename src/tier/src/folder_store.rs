@@ -14,7 +14,7 @@ use object_store::{
     ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use std::os::unix::fs::MetadataExt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 use thalweg_runtime::blocking;
 
@@ -24,33 +24,53 @@ const PARALLEL_DELETES: usize = 10;
 /// The objects in a folder.
 #[derive(Debug, Clone)]
 pub(crate) struct FolderStore {
-    files: Arc<LocalFileSystem>,
     path: Arc<std::path::Path>,
+    opened: Arc<OnceLock<Opened>>,
+}
+
+#[derive(Debug)]
+struct Opened {
+    files: Arc<LocalFileSystem>,
     /// The folder's inode. Its device can change with a new mount.
     inode: u64,
 }
 
 impl FolderStore {
+    /// A store that opens its folder with the first request that finds it.
+    pub fn new(path: &std::path::Path) -> FolderStore {
+        FolderStore { path: path.into(), opened: Arc::default() }
+    }
+
     /// Opens a folder that exists.
     pub fn open(path: &std::path::Path) -> Result<FolderStore> {
-        let files = LocalFileSystem::new_with_prefix(path)?.with_fsync(true).with_automatic_cleanup(true);
-        Ok(FolderStore {
-            files: Arc::new(files),
-            path: path.into(),
-            inode: path.metadata().map_err(failed)?.ino(),
-        })
+        let store = FolderStore::new(path);
+        store.files_blocking()?;
+        Ok(store)
     }
 
     /// The files, if the folder is still the one that was opened.
     async fn files(self) -> Result<Arc<LocalFileSystem>> {
-        let check = move || match self.path.metadata() {
-            Ok(found) if found.ino() == self.inode => Ok(self.files),
-            _ => Err(failed(io::Error::other(format!(
-                "{} is gone or was replaced; mount it again, or restart the broker if it is the right folder",
-                self.path.display()
+        blocking::run(move || self.files_blocking()).await.map_err(failed)?
+    }
+
+    fn files_blocking(&self) -> Result<Arc<LocalFileSystem>> {
+        let path = self.path.display();
+        let inode = self.path.metadata().ok().filter(|found| found.is_dir()).map(|found| found.ino());
+        match (self.opened.get(), inode) {
+            (Some(opened), Some(inode)) if opened.inode == inode => Ok(Arc::clone(&opened.files)),
+            (Some(_), _) => Err(failed(io::Error::other(format!(
+                "{path} is gone or was replaced; mount it again, or restart the broker if it is the right folder"
             )))),
-        };
-        blocking::run(check).await.map_err(failed)?
+            (None, Some(inode)) => {
+                let files = LocalFileSystem::new_with_prefix(&self.path)?
+                    .with_fsync(true)
+                    .with_automatic_cleanup(true);
+                Ok(Arc::clone(&self.opened.get_or_init(|| Opened { files: Arc::new(files), inode }).files))
+            }
+            (None, None) => {
+                Err(failed(io::Error::other(format!("{path} is not a folder; create or mount it"))))
+            }
+        }
     }
 
     /// Deletes an object or a partial file.
@@ -80,7 +100,7 @@ fn failed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
 
 impl fmt::Display for FolderStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.files.fmt(f)
+        write!(f, "file://{}", self.path.display())
     }
 }
 

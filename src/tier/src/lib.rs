@@ -27,6 +27,7 @@ mod listing;
 mod location;
 mod manifest;
 mod object_writer;
+pub mod objects;
 pub mod offsets_plan;
 mod partial_files;
 mod read;

@@ -72,6 +72,14 @@ impl fmt::Display for StoreLocation {
 }
 
 impl StoreLocation {
+    /// Like [`open`](Self::open), but a folder need not exist yet. Each request fails until it does.
+    pub fn open_lazily(&self) -> Arc<dyn ObjectStore> {
+        match self {
+            StoreLocation::Folder(path) => Arc::new(FolderStore::new(path)),
+            StoreLocation::Bucket(url) => Arc::new(bucket::open(url, &Environment::of_process())),
+        }
+    }
+
     /// Makes the client of the store, with the cloud's usual credentials from the environment. Sends no
     /// request. A wrong variable is no error here: each request then fails with
     /// [`crate::TierError::Refused`].

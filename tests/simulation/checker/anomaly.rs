@@ -76,6 +76,12 @@ pub enum Kind {
     TwoWinners,
     /// Two records have the same message id.
     StoredRepeat,
+    /// After a restore, a committed offset or a finished job is ahead of the output that was written before it.
+    OffsetAhead,
+    /// After a restore, a record names a schema that the registry lacks.
+    MissingSchema,
+    /// The store lacks an object that one of its restore points needs.
+    LostObject,
     /// A broker let a client read without the right.
     ForbiddenRead,
     /// A broker let a client write without the right.
@@ -124,6 +130,9 @@ impl Kind {
             Kind::DeliveredAfterCancellation => "delivered-after-cancellation",
             Kind::TwoWinners => "two-winners",
             Kind::StoredRepeat => "stored-repeat",
+            Kind::OffsetAhead => "offset-ahead",
+            Kind::MissingSchema => "missing-schema",
+            Kind::LostObject => "lost-object",
             Kind::ForbiddenRead => "forbidden-read",
             Kind::ForbiddenWrite => "forbidden-write",
             Kind::RefusedRight => "refused-right",

@@ -6,6 +6,7 @@
 //! is read from start to end (the drain).
 
 mod anomaly;
+mod backups;
 mod check;
 mod check_groups;
 mod delays;
@@ -27,6 +28,7 @@ mod transaction_tests;
 mod transactions;
 
 pub use anomaly::{Anomaly, Kind};
+pub use backups::{Backups, Recorded, RestoredCluster};
 pub use check::check;
 pub use check_groups::behind;
 pub use delays::{Delayed, Delays, DelaysAtEnd, Known};

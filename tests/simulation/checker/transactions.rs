@@ -53,6 +53,8 @@ pub struct Transaction {
     pub sends: Vec<Send>,
     /// How it ended.
     pub end: End,
+    /// Whether its producer has asked for the commit, whatever the answer was.
+    pub has_asked: bool,
 }
 
 /// What readers of one isolation level have received.
@@ -87,7 +89,12 @@ pub struct Transactions {
 impl Transactions {
     /// Records the start of a transaction.
     pub fn begin(&mut self, process: Process) -> TransactionId {
-        self.transactions.push(Transaction { process, sends: Vec::new(), end: End::Aborted });
+        self.transactions.push(Transaction {
+            process,
+            sends: Vec::new(),
+            end: End::Aborted,
+            has_asked: false,
+        });
         TransactionId(self.transactions.len() - 1)
     }
 
@@ -105,6 +112,7 @@ impl Transactions {
 
     /// Records that the producer asks for the commit. Only the first call counts.
     pub fn asks_for_commit(&mut self, id: TransactionId, at: At) {
+        self.transactions[id.0].has_asked = true;
         let end = &mut self.transactions[id.0].end;
         if *end == End::Aborted {
             *end = End::Unknown { asked: at };

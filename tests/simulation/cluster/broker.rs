@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use thalweg_broker::replicas::ReplicaManager;
-use thalweg_broker::{AccessConfig, AccessMode, Broker, BrokerConfig, BrokerSeams, Port, SecretHash};
+use thalweg_broker::{
+    AccessConfig, AccessMode, BackupStore, Broker, BrokerConfig, BrokerSeams, Port, SecretHash,
+};
 use thalweg_client::controllers::MetadataStore;
 use thalweg_core::{BrokerId, Clock, Timestamp};
 use thalweg_log::CommitMode;
@@ -43,6 +45,8 @@ pub struct BrokerNode {
     pub access: AccessMode,
     /// The object store, if the topics use one.
     pub store: Option<SimStore>,
+    /// The store for restore points, if the run has one. A process keeps the store of its start.
+    pub backup: Rc<RefCell<Option<SimStore>>>,
     /// A lower rate for replicas that catch up, in bytes per second.
     pub throttled_rate: Option<u64>,
     /// Set by a workload that makes its own faults: whether to start the process or to kill it.
@@ -96,6 +100,7 @@ impl BrokerNode {
             has_kafka,
             access: AccessMode::Required,
             store: None,
+            backup: Rc::default(),
             throttled_rate: None,
             switch: Rc::default(),
             disk,
@@ -177,6 +182,9 @@ impl BrokerNode {
         }
         // A sweep follows 30 s after a commit.
         config.store.interval = Duration::from_millis(500);
+        config.backup.interval = Some(Duration::from_secs(15));
+        // This is longer than the delay of a late write to the store.
+        config.backup.retention = Duration::from_secs(45);
         // Messages take much longer than in a real network.
         config.intervals.marker_delay = Duration::from_millis(400);
         config.advertise = Some(format!("{}:{PUBLIC_PORT}", self.name));
@@ -185,12 +193,16 @@ impl BrokerNode {
             let incoming = net::listen(number).await.map_err(|error| text(&error))?;
             Ok::<Port, String>(Port { incoming, address: (ADDRESS, number).into() })
         };
+        let backup = self.backup.borrow().clone();
         let seams = BrokerSeams {
             kafka: if self.has_kafka { vec![port(KAFKA_PORT).await?] } else { Vec::new() },
             http: if self.has_kafka { Some(port(HTTP_PORT).await?) } else { None },
             clock: Arc::new(self.clock.clone()),
             storage: Arc::new(self.disk()),
             objects: self.store.clone().map(|store| Arc::new(store) as _),
+            backup: backup
+                .map(|store| BackupStore { location: "simulation".into(), objects: Arc::new(store) }),
+            restore_from: None,
             dialer: net::dialer(),
             public: port(PUBLIC_PORT).await?,
             internal: port(INTERNAL_PORT).await?,

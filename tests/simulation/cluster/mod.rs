@@ -10,7 +10,7 @@ mod store;
 
 pub use broker::BrokerNode;
 pub use roster::{NodeKind, Roster};
-pub use store::Health;
+pub use store::{Health, SimStore};
 
 use crate::dice::Dice;
 use crate::plan::{Plan, Profile};
@@ -18,6 +18,7 @@ use crate::run_state::{Phase, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLE
 use crate::workload::{self, conditions::COUNTER, delays::LATER, message_ids::ONCE, read::View};
 use controller::ControllerNode;
 use coordinator::CoordinatorNode;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -54,7 +55,11 @@ pub struct Cluster {
     controllers: Vec<(ControllerNode, MemDisk)>,
     /// The topics that must exist, besides the internal ones.
     topics: Vec<Topic>,
-    store: Option<store::SimStore>,
+    store: Option<SimStore>,
+    /// The store for restore points, which all brokers share.
+    backup: Rc<RefCell<Option<SimStore>>>,
+    /// The brokers' addresses for clients.
+    bootstrap: Vec<String>,
 }
 
 impl Cluster {
@@ -82,12 +87,14 @@ impl Cluster {
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name.clone(), NodeKind::Controller);
         }
-        let (mut brokers, store) = (BTreeMap::new(), plan.tier.then(store::SimStore::default));
+        let (mut brokers, store) = (BTreeMap::new(), plan.tier.then(SimStore::default));
+        let backup = Rc::new(RefCell::new(plan.backups.then(SimStore::default)));
         for id in 1..=plan.brokers {
             let name = format!("broker-{id}");
             let mut node =
                 BrokerNode::new(id as i32, name.clone(), endpoints.clone(), plan.kafka, dice.next());
             node.store.clone_from(&store);
+            node.backup = Rc::clone(&backup);
             if plan.profile == Profile::Replaced {
                 // With access control, a producer id also depends on a secret of its cluster.
                 node.access = thalweg_broker::AccessMode::Off;
@@ -103,6 +110,7 @@ impl Cluster {
             || plan.transactions
             || plan.queues
             || plan.schemas
+            || plan.backups
             || plan.profile == Profile::CatchUp;
         for id in 1..=if has_coordinators { COORDINATORS } else { 0 } {
             let name = format!("coordinator-{id}");
@@ -135,6 +143,7 @@ impl Cluster {
                 queues: plan.queues,
                 schemas: plan.schemas,
                 delays: plan.delays,
+                backups: plan.backups,
                 recreated_topic: plan.recreates_topics(),
                 kafka: plan
                     .kafka
@@ -148,7 +157,7 @@ impl Cluster {
         let with_transactions = TRANSACTION_TOPICS.into_iter().filter(|_| plan.transactions);
         let unclean = plan.side_topics().into_iter().filter(|topic| topic.name == UNCLEAN.name);
         let topics = TOPICS.into_iter().chain(with_transactions).chain(unclean).collect();
-        Cluster { sim, roster, brokers, controllers, topics, store }
+        Cluster { sim, roster, brokers, controllers, topics, store, backup, bootstrap }
     }
 
     /// Runs one step of simulated time.
@@ -157,9 +166,32 @@ impl Cluster {
         self.sim.step().map(drop).map_err(|error| error.to_string())
     }
 
-    /// Changes how the object store behaves, if there is one.
+    /// Changes how the object stores behave, if there are any.
     pub fn set_store_health(&self, health: Health) {
-        self.store.iter().for_each(|store| store.set_health(health));
+        self.store.iter().chain(&*self.backup.borrow()).for_each(|store| store.set_health(health));
+    }
+
+    /// Returns a copy of the store for restore points, if there is one.
+    pub fn copy_backup(&self) -> Option<SimStore> {
+        self.backup.borrow().as_ref().map(SimStore::copy)
+    }
+
+    /// Gives the brokers another store for restore points, from their next start on.
+    pub fn set_backup(&self, store: SimStore) {
+        self.backup.replace(Some(store));
+    }
+
+    /// Adds a machine with a client, which gets the brokers' addresses.
+    pub fn add_client<F: Future<Output = ()> + 'static>(
+        &mut self,
+        name: &str,
+        client: impl FnOnce(Vec<String>) -> F,
+    ) {
+        let running = client(self.bootstrap.clone());
+        self.sim.client(name, async move {
+            running.await;
+            Ok(())
+        });
     }
 
     /// Returns how many offsets all replicas together must read from the object store.
@@ -210,11 +242,18 @@ impl Cluster {
 
     /// Replaces all servers by those of a new cluster, with the same addresses.
     pub fn replace_all(&mut self, dice: &mut Dice) {
-        let servers = [self.roster.of(NodeKind::Controller), self.roster.of(NodeKind::Broker)].concat();
+        let servers = self.servers();
         servers.iter().for_each(|node| self.crash(node));
         self.controllers.iter().for_each(|(node, _)| node.replace_disk(MemDisk::new(), None));
         self.brokers.values().for_each(|broker| broker.replace_disk(dice.next()));
         servers.iter().for_each(|node| self.start(node));
+    }
+
+    /// Returns the names of all nodes that are no clients.
+    pub fn servers(&self) -> Vec<String> {
+        [NodeKind::Controller, NodeKind::Broker, NodeKind::Coordinator]
+            .map(|kind| self.roster.of(kind))
+            .concat()
     }
 
     /// Sets the error of a broker's clock in milliseconds.
@@ -266,6 +305,8 @@ impl Cluster {
                 LATER.name,
                 COUNTER.name,
                 ONCE.name,
+                workload::backups::INPUTS.name,
+                workload::backups::OUTPUTS.name,
             ]
             .into_iter()
             .filter_map(|topic| image.topic(topic));
@@ -322,6 +363,7 @@ struct Work {
     queues: bool,
     schemas: bool,
     delays: bool,
+    backups: bool,
     /// Whether a topic is deleted and created again.
     recreated_topic: bool,
     /// Whether controllers are lost or restored.
@@ -342,6 +384,7 @@ impl Work {
             queues,
             schemas,
             delays,
+            backups,
             recreated_topic,
             restores,
             kafka,
@@ -362,6 +405,9 @@ impl Work {
                 workload::delays::create(&run_state, &bootstrap, brokers).await;
                 workload::message_ids::create(&run_state, &bootstrap, brokers).await;
             }
+            if backups {
+                workload::backups::create(&run_state, &bootstrap).await;
+            }
             run_state.enter(Phase::Faults);
         }
         let producing = tokio::task::spawn_local(workload::produce(Rc::clone(&run_state), bootstrap.clone()));
@@ -375,6 +421,9 @@ impl Work {
             workload::queue::start(&run_state, &bootstrap, kafka.as_deref(), extras, index);
         }
         let mut others = Vec::new();
+        if backups && index == CLIENTS {
+            others.extend(workload::backups::start(&run_state, &bootstrap));
+        }
         if delays {
             others.extend(workload::message_ids::start(&run_state, &bootstrap, transactions, index));
             others.extend(workload::delays::start(
@@ -460,6 +509,9 @@ impl Work {
             if delays {
                 workload::delays::drain(&run_state, &bootstrap).await;
                 workload::message_ids::drain(&run_state, &bootstrap).await;
+            }
+            if backups {
+                workload::backups::drain(&run_state, &bootstrap).await;
             }
             run_state.enter(Phase::Settle);
             if groups {

@@ -42,6 +42,11 @@ impl SimStore {
         self.objects.clone()
     }
 
+    /// Returns a healthy store with the objects that this one has now.
+    pub fn copy(&self) -> SimStore {
+        SimStore { objects: Arc::new(self.objects.fork()), health: Arc::default() }
+    }
+
     /// Runs a request. If it fails, it may take effect anyway, also much later.
     async fn send<T: Send + 'static>(
         self,

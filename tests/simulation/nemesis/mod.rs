@@ -101,7 +101,7 @@ impl Nemesis {
             copies: BTreeMap::new(),
             damaged: false,
             one_disk_short: false,
-            store: plan.tier.then_some((Health::Down, Duration::ZERO)),
+            store: (plan.tier || plan.backups).then_some((Health::Down, Duration::ZERO)),
         }
     }
 

@@ -395,7 +395,7 @@ pub async fn drain(run_state: &RunState, bootstrap: &[String]) {
 }
 
 /// `None` while records are due soon, or a transaction is open.
-async fn at_end(api: &Api) -> Result<Option<DelaysAtEnd>, ApiError> {
+pub(super) async fn at_end(api: &Api) -> Result<Option<DelaysAtEnd>, ApiError> {
     let (mut end, topic) = (DelaysAtEnd::default(), || LATER.name.to_owned());
     // Small pages, so that their limits are tested.
     let mut request = v1::ListDelayedRecordsRequest { topic: topic(), limit: 20, ..Default::default() };

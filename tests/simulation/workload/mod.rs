@@ -2,6 +2,7 @@
 
 mod admin;
 mod api;
+pub mod backups;
 pub mod catch_up;
 pub mod conditions;
 pub mod delays;

@@ -98,6 +98,12 @@ fn new_schema(run_state: &RunState) -> (v1::Schema, Value) {
     (v1::Schema { text: format!(r#"{{"type":"string","value":{}}}"#, value.0), ..Default::default() }, value)
 }
 
+/// The value that [`new_schema`] has given to a schema.
+pub(super) fn value_of(schema: &v1::Schema) -> Value {
+    let text: serde_json::Value = serde_json::from_str(&schema.text).unwrap_or_default();
+    Value(text["value"].as_u64().unwrap_or(u64::MAX))
+}
+
 /// Reserves ids, and then imports a new schema with one of them through another broker.
 async fn import(run_state: &RunState, api: &Api) -> Result<(), ApiError> {
     let highest_id = {
@@ -144,9 +150,7 @@ async fn read(run_state: &RunState, api: &Api, (id, schema): (i32, Value)) -> Re
     let mut history = run_state.schemas.borrow_mut();
     match answer {
         Ok(found) => {
-            let text: serde_json::Value =
-                serde_json::from_str(&found.schema.unwrap_or_default().text).unwrap_or_default();
-            history.named.push((id, Value(text["value"].as_u64().unwrap_or(u64::MAX))));
+            history.named.push((id, value_of(&found.schema.unwrap_or_default())));
         }
         Err(error) if error.code != ErrorCode::UnknownSchema => return Err(error),
         Err(_) if history.deleted.contains(&schema) => {}

@@ -41,6 +41,7 @@ complete! {
     ConfigureQueueResponse, RetryDeadRecordsResponse, ListDelayedRecordsResponse, CancelDelayedRecordsResponse,
     RescheduleDelayedRecordsResponse,
     RedriveDeadLettersResponse, GetDeadRecordResponse, DiscardDeadRecordsResponse,
+    CreateRestorePointResponse, ListRestorePointsResponse, RestoreBackupResponse, DescribeRestoreResponse, CancelRestoreResponse,
     // The operation leaves out what the caller may not see: that changes the pages, or depends on the request.
     MetadataResponse,
     ListTopicsResponse,
@@ -88,6 +89,7 @@ impl FilteredAnswer for v1::DescribeClusterResponse {
         if !access.may(Describe, Resource::CLUSTER) {
             self.problems.clear();
             self.security_warnings.clear();
+            self.backup = None;
         }
         Ok(())
     }

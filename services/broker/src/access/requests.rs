@@ -88,6 +88,32 @@ of_managers! {
     AddAccessRulesRequest, RemoveAccessRulesRequest, AlterRolesRequest, SetQuotaRequest
 }
 
+/// The requests about backups, each with whether it is a change. A backup has the records and secrets of all users.
+macro_rules! of_super_users {
+    ($($request:ident: $is_change:expr;)+) => {
+        $(
+            impl CheckedRequest for v1::$request {
+                fn is_change(&self) -> bool {
+                    let is_change: fn(&Self) -> bool = $is_change;
+                    is_change(self)
+                }
+
+                fn check(&self, access: &Access) -> Result<(), ApiError> {
+                    access.check_super_user("use backups")
+                }
+            }
+        )+
+    };
+}
+
+of_super_users! {
+    CreateRestorePointRequest: |request| request.ticket == 0;
+    ListRestorePointsRequest: |_| false;
+    RestoreBackupRequest: |_| true;
+    DescribeRestoreRequest: |_| false;
+    CancelRestoreRequest: |_| true;
+}
+
 /// The requests of everyone who has authenticated. Their answers contain only what the caller may see.
 macro_rules! of_everyone {
     ($($request:ident),+) => {

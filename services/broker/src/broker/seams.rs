@@ -1,5 +1,6 @@
 //! The clock, disks and network of a broker. A simulation replaces them with its own.
 
+use crate::BackupStore;
 use crate::access::AccessMode;
 use crate::config::{BrokerConfig, HttpConfig, KafkaConfig};
 use std::fmt;
@@ -23,6 +24,10 @@ pub struct BrokerSeams {
     pub storage: Arc<dyn Storage>,
     /// The object store, if there is one. [`StoreConfig::location`](crate::StoreConfig::location) is ignored.
     pub objects: Option<Arc<dyn ObjectStore>>,
+    /// The store for restore points. [`BackupConfig::location`](crate::BackupConfig::location) is ignored.
+    pub backup: Option<BackupStore>,
+    /// A further store for restores. [`BackupConfig::restore_from`](crate::BackupConfig::restore_from) is ignored.
+    pub restore_from: Option<BackupStore>,
     /// Opens connections to controllers and other brokers.
     pub dialer: Dialer,
     /// The port for clients. [`BrokerConfig::listen`] is ignored.
@@ -89,6 +94,8 @@ impl BrokerSeams {
             clock,
             storage,
             objects: objects.map_err(|error| StartError::ObjectStore(error.to_string()))?,
+            backup: config.backup.location.as_ref().map(backup_store),
+            restore_from: config.backup.restore_from.as_ref().map(backup_store),
             dialer: Dialer::tcp().with_tls(tls.map(ServerTls::client)),
             public: Port::listen(config.listen, nodelay, public_tls.clone())?,
             internal: Port::listen(config.internal_listen, nodelay, tls.map(ServerTls::internal_port))?,
@@ -107,6 +114,11 @@ impl BrokerSeams {
     pub fn machine(config: &BrokerConfig) -> Result<BrokerSeams, StartError> {
         BrokerSeams::new(config, Arc::new(WallClock), Arc::new(OsStorage::new()))
     }
+}
+
+/// A broker also starts while the store for backups is down.
+fn backup_store(location: &StoreLocation) -> BackupStore {
+    BackupStore { location: location.to_string().into(), objects: location.open_lazily() }
 }
 
 impl fmt::Debug for BrokerSeams {

@@ -5,7 +5,7 @@ use super::stop::ControlledShutdown;
 use super::{BrokerHandle, StartError};
 use crate::access::AccessMode;
 use crate::config::BrokerConfig;
-use crate::config::{KafkaConfig, StoreConfig};
+use crate::config::{BackupConfig, KafkaConfig, StoreConfig};
 use crate::controller::{
     BrokerIdentity, ControllerLink, HealthSources, Heartbeats, OnDuplicateId, Reporter, hand_over, isr,
     register, report_outdated_metadata,
@@ -14,9 +14,10 @@ use crate::grpc;
 use crate::health::clock_check::watch_clock;
 use crate::health::unreachable_brokers;
 use crate::kafka::KafkaPort;
-use crate::parts::Parts;
+use crate::parts::{Outside, Parts};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use thalweg_backups::BackupSettings;
 use thalweg_client::controllers::MetadataStore;
 use thalweg_client::controllers::{ClusterClock, watch_metadata};
 use thalweg_core::metadata::MetadataImage;
@@ -55,7 +56,21 @@ async fn start_with(
 ) -> Result<BrokerHandle, StartError> {
     let shutdown = supervisor.shutdown().clone();
     let deadline = Instant::now() + config.intervals.start;
-    let BrokerSeams { clock, storage, objects, dialer, public, internal, kafka, http, commit_mode } = seams;
+    let BrokerSeams {
+        clock,
+        storage,
+        objects,
+        backup,
+        restore_from,
+        dialer,
+        public,
+        internal,
+        kafka,
+        http,
+        commit_mode,
+    } = seams;
+    let BackupConfig { interval, retention, .. } = config.backup;
+    let backups = BackupSettings { store: backup, restore_from, interval, retention };
     let clock = Arc::new(ClusterClock::new(clock));
 
     let link = Arc::new(ControllerLink::new(&config, dialer.clone())?);
@@ -106,6 +121,7 @@ async fn start_with(
         commit_mode,
         known,
         tier,
+        backups,
     };
     let link = Arc::clone(&opened.link);
     let joined =
@@ -131,6 +147,7 @@ struct Opened {
     commit_mode: CommitMode,
     known: PreviousMetadata,
     tier: Option<Arc<BrokerTier>>,
+    backups: BackupSettings,
 }
 
 async fn join_cluster(
@@ -155,6 +172,7 @@ async fn join_cluster(
         commit_mode,
         known,
         tier,
+        backups,
     } = opened;
     let shutdown = supervisor.shutdown().clone();
     if let Some(before) = metadata.snapshot().broker(config.node_id).map(|before| before.epoch) {
@@ -212,7 +230,7 @@ async fn join_cluster(
         supervisor.spawn_critical("commits", upkeep::run_committers(Arc::clone(&logs), shutdown.clone()));
     }
     let (listen, internal_listen) = (public.address, internal.address);
-    let parts = Parts::new(config, clock, link, metadata, replicas, dialer, supervisor);
+    let parts = Parts::new(config, clock, link, metadata, replicas, Outside { dialer, backups }, supervisor);
     let mut reporter = Reporter::new(Arc::clone(&parts.reports), lost, outdated);
     // This must happen before the first heartbeat, so that the controllers have the report when the broker
     // becomes active.
@@ -354,6 +372,7 @@ fn spawn_tasks(
         "open-transactions",
         Arc::clone(&parts.features.transactions).watch_outcomes(parts.config.intervals.transaction_check),
     );
+    supervisor.spawn_critical("backups", Arc::clone(&parts.features.backups).watch());
     supervisor.spawn_critical("registry", Arc::clone(&parts.features.schemas).watch());
     supervisor.spawn_critical("delays", Arc::clone(&parts.features.delays).watch());
     let held_retention = Arc::clone(&parts.features.held_retention);

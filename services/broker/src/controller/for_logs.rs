@@ -3,8 +3,11 @@
 use super::ControllerLink;
 use std::ops::Range;
 use std::time::Duration;
+use thalweg_client::controllers::Repeat;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::local::{ControllerCalls, InternalTopic};
+use thalweg_core::metadata::Command;
+use thalweg_core::metadata::backup::BackupChange;
 use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_proto::v1;
 
@@ -31,6 +34,10 @@ impl ControllerCalls for ControllerLink {
             InternalTopic::Delayed => Box::pin(self.create_delayed_topic(within)),
             InternalTopic::Schemas { is_forced } => Box::pin(self.create_schemas_topic(is_forced, within)),
         }
+    }
+
+    fn change_backup(&self, change: BackupChange, within: Duration) -> CallFuture<'_, MetadataVersion> {
+        Box::pin(self.propose(Command::Backup(change), Repeat::Safe, within))
     }
 
     fn allocate_producer_ids(&self, broker: BrokerId, within: Duration) -> CallFuture<'_, Range<i64>> {

@@ -3,6 +3,7 @@
 use super::ControllerLink;
 use futures_util::FutureExt;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_client::controllers::{Controllers, Repeat, timed};
 use thalweg_core::metadata::Command;
 use thalweg_core::metadata::codec::encode_command;
@@ -27,20 +28,34 @@ pub fn tier_context(engine: &Arc<Engine>, link: &Arc<ControllerLink>) -> TierCon
 
 async fn propose(engine: Arc<Engine>, link: Arc<ControllerLink>, change: TierChange) -> Result<(), ApiError> {
     let repeat = if matches!(change, TierChange::Restore { .. }) { Repeat::IfRefused } else { Repeat::Safe };
-    let command = encode_command(&Command::Tier(change))
-        .map_err(|error| ApiError::new(error.code(), error.to_string()))?;
-    let (request, within) =
-        (internal::ChangeTierRequest { command: command.into() }, link.intervals().controller_call);
-    let answer = link.controllers().call(repeat, within, |target| {
-        let (mut client, request) = (Controllers::client(&target.channel), timed(request.clone(), within));
-        async move { Ok(client.change_tier(request).await?.into_inner()) }
-    });
-    let (version, mut applied) = (MetadataVersion(answer.await?.metadata_version), engine.replicas.watch());
+    let within = link.intervals().controller_call;
+    let version = link.propose(Command::Tier(change), repeat, within).await?;
+    let mut applied = engine.replicas.watch();
     match tokio::time::timeout(within, applied.wait_for(|applied| *applied >= version)).await {
         Ok(Ok(_)) => Ok(()),
         _ => Err(ApiError::new(
             ErrorCode::RequestTimedOut,
             "the change was made, but this broker has not applied it in time",
         )),
+    }
+}
+
+impl ControllerLink {
+    /// Proposes a command about the object store or about backups. Returns a metadata version that has it.
+    pub(super) async fn propose(
+        &self,
+        command: Command,
+        repeat: Repeat,
+        within: Duration,
+    ) -> Result<MetadataVersion, ApiError> {
+        let command =
+            encode_command(&command).map_err(|error| ApiError::new(error.code(), error.to_string()))?;
+        let request = internal::ChangeTierRequest { command: command.into() };
+        let answer = self.controllers().call(repeat, within, |target| {
+            let mut client = Controllers::client(&target.channel);
+            let request = timed(request.clone(), within);
+            async move { Ok(client.change_tier(request).await?.into_inner()) }
+        });
+        Ok(MetadataVersion(answer.await?.metadata_version))
     }
 }

@@ -62,6 +62,9 @@ fn class_of(name: &str) -> Option<Method> {
         | "SkipLostSegment"
         | "DescribeFeatures"
         | "UpgradeFeatures" => Method::Small,
+        // BackupService
+        "CreateRestorePoint" | "ListRestorePoints" | "RestoreBackup" | "DescribeRestore"
+        | "CancelRestore" => Method::Small,
         // ClusterService
         "DescribeCluster" | "DescribeBroker" | "DescribeUsage" | "Metadata" => Method::Small,
         // ConsumerService

@@ -2,6 +2,7 @@
 //! internal port also has the services for followers and coordinators.
 
 mod authenticated;
+mod backup_peer;
 mod delay_shard;
 mod failed_items;
 mod fetch_stream;

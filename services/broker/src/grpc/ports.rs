@@ -1,6 +1,7 @@
 //! Builds the servers of the public and the internal port from the services.
 
 use super::authenticated::Authenticated;
+use super::backup_peer::BackupPeer;
 use super::delay_shard::DelayShard;
 use super::measured::MeasuredFront;
 use super::produce::Produce;
@@ -18,16 +19,17 @@ use std::sync::Arc;
 use thalweg_core::ClusterId;
 use thalweg_core::delay::MAX_RECORD_BYTES;
 use thalweg_http::{Front, Settings};
+use thalweg_proto::internal::v1::backup_peer_service_server::BackupPeerServiceServer;
 use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardServiceServer;
 use thalweg_proto::internal::v1::queue_log_service_server::QueueLogServiceServer;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
     access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
-    cluster_service_server::ClusterServiceServer, consumer_service_server::ConsumerServiceServer,
-    delay_service_server::DelayServiceServer, group_service_server::GroupServiceServer,
-    login_service_server::LoginServiceServer, producer_service_server::ProducerServiceServer,
-    queue_service_server::QueueServiceServer, schema_service_server::SchemaServiceServer,
-    transaction_service_server::TransactionServiceServer,
+    backup_service_server::BackupServiceServer, cluster_service_server::ClusterServiceServer,
+    consumer_service_server::ConsumerServiceServer, delay_service_server::DelayServiceServer,
+    group_service_server::GroupServiceServer, login_service_server::LoginServiceServer,
+    producer_service_server::ProducerServiceServer, queue_service_server::QueueServiceServer,
+    schema_service_server::SchemaServiceServer, transaction_service_server::TransactionServiceServer,
 };
 use thalweg_runtime::GrpcServer;
 use thalweg_runtime::byte_budget::ByteBudget;
@@ -41,6 +43,8 @@ const FORWARDED_CALLS: u32 = 1 << 16;
 const FORWARDED_RESETS: usize = 4_096;
 /// The largest request of a login, in bytes. The broker reads it before it knows the caller.
 const MAX_LOGIN_REQUEST: usize = 4 * 1_024;
+/// The largest step of a restore point, in bytes. A plan has up to 100 bytes for each partition of the broker.
+const MAX_BACKUP_STEP: usize = 32 << 20;
 /// The largest body of a request to the HTTP API, in bytes.
 const MAX_HTTP_BODY: usize = 16 << 20;
 
@@ -61,6 +65,7 @@ fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildErr
     let accesses = AccessServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let schemas = SchemaServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let delays = DelayServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let backups = BackupServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let limits = Limits { control: Some(operations.access_control()), budget, max_message_bytes };
     // A caller that logs in has no credential yet.
     let logins = Limits { control: None, budget, max_message_bytes: MAX_LOGIN_REQUEST };
@@ -70,6 +75,7 @@ fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildErr
         .service(limits.around(accesses))
         .service(limits.around(schemas))
         .service(limits.around(delays))
+        .service(limits.around(backups))
         .service(logins.around(login))
         .build()
         .map(|server| server.observed_by(operations.requests().clone()))
@@ -142,7 +148,10 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
     let max_batch_bytes =
         parts.config.limits.max_request_bytes.saturating_add(max_message_bytes).max(2 * MAX_RECORD_BYTES);
     let shards = DelayShardServiceServer::new(shards).max_decoding_message_size(max_batch_bytes);
+    let backups = BackupPeerServiceServer::new(BackupPeer(Arc::clone(&parts.features.backups)))
+        .max_decoding_message_size(MAX_BACKUP_STEP);
     let builder = builder
+        .service(Limits { max_message_bytes: MAX_BACKUP_STEP, ..limits }.around(backups))
         .service(Limits { max_message_bytes: max_batch_bytes, ..limits }.around(shards))
         .service(limits.around(queues.max_decoding_message_size(max_message_bytes)))
         .service(replication::service(&parts.local, &parts.warnings))

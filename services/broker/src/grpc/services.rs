@@ -11,6 +11,7 @@ use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_server::AccessService;
 use thalweg_proto::v1::admin_service_server::AdminService;
+use thalweg_proto::v1::backup_service_server::BackupService;
 use thalweg_proto::v1::cluster_service_server::ClusterService;
 use thalweg_proto::v1::consumer_service_server::ConsumerService;
 use thalweg_proto::v1::delay_service_server::DelayService;
@@ -139,6 +140,16 @@ service!(impl DelayService {
         list_delayed_records(v1::ListDelayedRecordsRequest) -> v1::ListDelayedRecordsResponse;
         cancel_delayed_records(v1::CancelDelayedRecordsRequest) -> v1::CancelDelayedRecordsResponse;
         reschedule_delayed_records(v1::RescheduleDelayedRecordsRequest) -> v1::RescheduleDelayedRecordsResponse;
+    }
+});
+
+service!(impl BackupService {
+    unary {
+        create_restore_point(v1::CreateRestorePointRequest) -> v1::CreateRestorePointResponse;
+        list_restore_points(v1::ListRestorePointsRequest) -> v1::ListRestorePointsResponse;
+        restore_backup(v1::RestoreBackupRequest) -> v1::RestoreBackupResponse;
+        describe_restore(v1::DescribeRestoreRequest) -> v1::DescribeRestoreResponse;
+        cancel_restore(v1::CancelRestoreRequest) -> v1::CancelRestoreResponse;
     }
 });
 

@@ -37,6 +37,7 @@ fn kind(kind: ProblemKind) -> v1::ProblemKind {
         ProblemKind::UnknownOutcome => v1::ProblemKind::UnknownOutcome,
         ProblemKind::ObjectStore => v1::ProblemKind::ObjectStore,
         ProblemKind::HeldRetention => v1::ProblemKind::HeldRetention,
+        ProblemKind::Backup => v1::ProblemKind::Backup,
     }
 }
 

@@ -1,5 +1,6 @@
 //! The metrics of a broker. They are read from its partitions at each scrape.
 
+mod backups;
 mod compaction;
 mod delays;
 mod message_ids;
@@ -171,7 +172,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 73] = [
+pub static FAMILIES: [&Family; 77] = [
     &measure::REQUESTS,
     &measure::ERRORS,
     &measure::OUTCOMES,
@@ -206,6 +207,10 @@ pub static FAMILIES: [&Family; 73] = [
     &delays::LIMIT_RATIO,
     &delays::DELIVERED,
     &delays::CANCELLED,
+    &backups::AGE,
+    &backups::INTERVAL,
+    &backups::UPLOADED,
+    &backups::PAUSE,
     &schemas::SCHEMAS,
     &schemas::VERSIONS,
     &schemas::BYTES,
@@ -412,6 +417,7 @@ impl Source for BrokerSource {
         transactions::report_markers(&parts.features.transactions, samples);
         parts.engine.replicas.tier().iter().for_each(|store| tier::report(store, samples));
         delays::report(&parts.features.delays, samples);
+        backups::report(&parts.features.backups, samples);
         schemas::report(&parts.features.schemas, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());

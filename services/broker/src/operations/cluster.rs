@@ -37,6 +37,7 @@ pub struct Cluster {
     pub(super) controller: Arc<ControllerLink>,
     pub(super) warnings: Arc<SecurityWarnings>,
     pub(super) topics_at_risk: TopicsAtRisk,
+    pub(super) backups: Arc<thalweg_backups::Backups>,
 }
 
 impl Cluster {
@@ -50,6 +51,7 @@ impl Cluster {
         let within = caller.deadline.map_or(within, |deadline| within.min(time_left(deadline)));
         let mut answer = describe::cluster(&local.engine.metadata.image());
         answer.durability_warnings = self.durability_warnings(&caller.access);
+        answer.backup = Some(self.backups.status());
         // Both calls can wait for processes that no longer run, so they run concurrently.
         let problems = problems(local, &self.warnings, Instant::now() + within.min(SHORT_WAIT));
         let within = if self.controller.is_confirmed() { within } else { within.min(SHORT_WAIT) };

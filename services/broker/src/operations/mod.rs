@@ -35,6 +35,7 @@ use bytes::Bytes;
 use measure::Requests;
 use std::net::IpAddr;
 use std::sync::Arc;
+use thalweg_backups::Backups;
 use thalweg_client::trace::Tracing;
 use thalweg_cluster_logs::{ClusterLogs, Converted, LocalBroker};
 use thalweg_core::Timestamp;
@@ -66,6 +67,7 @@ pub struct Operations {
     schemas: Arc<Schemas>,
     searches: Arc<Searches>,
     tiering: Arc<Tiering>,
+    backups: Arc<Backups>,
     transactions: Arc<Transactions>,
     users: users::Users,
 }
@@ -100,8 +102,9 @@ impl Operations {
         access: Arc<AccessControl>,
         warnings: Arc<SecurityWarnings>,
     ) -> Operations {
-        let Features { logs, transactions, schemas, delays, groups, queues, searches, tiering, .. } =
-            features;
+        let Features {
+            logs, transactions, schemas, delays, groups, queues, searches, tiering, backups, ..
+        } = features;
         let requests = Arc::new(Requests::default());
         let without_acks = requests.meter(Protocol::Grpc, Some("Produce"), None);
         local.on_refusal_without_acks(Box::new(move |error| without_acks.count_dropped_write(error)));
@@ -118,6 +121,7 @@ impl Operations {
                 controller: Arc::clone(controller),
                 warnings,
                 topics_at_risk: Default::default(),
+                backups: Arc::clone(&backups),
             },
             users: users::Users {
                 local: Arc::clone(local),
@@ -134,6 +138,7 @@ impl Operations {
             schemas,
             searches,
             tiering,
+            backups,
             transactions,
         }
     }

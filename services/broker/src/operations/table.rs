@@ -5,6 +5,7 @@ use super::cluster::Cluster;
 use super::users::Users;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
+use thalweg_backups::Backups;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs};
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
@@ -78,6 +79,12 @@ operations! {
     restore_stored_topics(RestoreStoredTopicsRequest) -> RestoreStoredTopicsResponse, tiering: Tiering::restore_stored_topics;
     claim_store(ClaimStoreRequest) -> ClaimStoreResponse, tiering: Tiering::claim_store;
     skip_lost_segment(SkipLostSegmentRequest) -> SkipLostSegmentResponse, tiering: Tiering::skip_lost_segment;
+
+    create_restore_point(CreateRestorePointRequest) -> CreateRestorePointResponse, backups: Backups::create_restore_point;
+    list_restore_points(ListRestorePointsRequest) -> ListRestorePointsResponse, backups: Backups::list_restore_points;
+    restore_backup(RestoreBackupRequest) -> RestoreBackupResponse, backups: Backups::restore_backup;
+    describe_restore(DescribeRestoreRequest) -> DescribeRestoreResponse, backups: Backups::describe_restore;
+    cancel_restore(CancelRestoreRequest) -> CancelRestoreResponse, backups: Backups::cancel_restore;
 
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse, cluster: Cluster::describe_cluster;
     describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse, cluster: Cluster::describe_broker;

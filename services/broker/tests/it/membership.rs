@@ -234,6 +234,8 @@ async fn a_broker_runs_on_the_given_clock_disks_and_network() {
     let storage = GatedStorage::new();
     let seams = BrokerSeams {
         objects: None,
+        backup: None,
+        restore_from: None,
         kafka: Vec::new(),
         http: None,
         clock: Arc::new(WallClock),

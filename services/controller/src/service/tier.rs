@@ -1,4 +1,4 @@
-//! Passes on the brokers' changes of what is known about the object store.
+//! Passes on the brokers' changes of what is known about the object store and about backups.
 
 use crate::quorum::Quorum;
 use thalweg_core::metadata::Command;
@@ -13,7 +13,7 @@ pub async fn change(
 ) -> Result<wire::ChangeTierResponse, ApiError> {
     let command =
         decode_command(&request.command).map_err(|error| ApiError::invalid("command", error.to_string()))?;
-    if !matches!(command, Command::Tier(_)) {
+    if !matches!(command, Command::Tier(_) | Command::Backup(_)) {
         return Err(ApiError::invalid("command", "it is not about the object store"));
     }
     let (version, _) = quorum.propose(&command).await?;

@@ -174,7 +174,7 @@ impl ShardCall {
             ShardCall::Heartbeat { request, .. } => Some(&request.group_id),
             ShardCall::Classic { request, .. } => Some(&request.group_id),
             ShardCall::CommitOffsets(request) => Some(&request.group_id),
-            ShardCall::RestoreOffsets(request) => Some(&request.group_id),
+            ShardCall::RestoreOffsets(request) if !request.is_queue => Some(&request.group_id),
             ShardCall::CommitTransactionOffsets(request) => Some(&request.commit.as_ref()?.group_id),
             ShardCall::DescribeGroup(request) => request.group_ids.first().map(String::as_str),
             _ => None,

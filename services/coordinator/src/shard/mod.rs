@@ -225,6 +225,9 @@ impl Shard {
             ShardCall::CommitTransactionOffsets(request) => {
                 self.commit_transaction_offsets(id, request, rules, topics, now, out)
             }
+            ShardCall::RestoreOffsets(request) if request.is_queue => {
+                self.restore_queue_offsets(id, &request, topics, now, out)
+            }
             ShardCall::RestoreOffsets(request) => self.restore_offsets(id, request, topics, now, out),
             ShardCall::ForMember { group, member, caller, commit } => {
                 match self.check_owner(&group, &caller, &member, None) {

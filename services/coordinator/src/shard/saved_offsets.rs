@@ -49,7 +49,7 @@ impl Shard {
         let is_news = |change: &Change| {
             let Change::Offset(name, ..) = change else { return false };
             subscribed.contains(name)
-                && topics.image().topic(name.as_str()).is_some_and(|topic| topic.awaits_offsets)
+                && topics.image().topic(name.as_str()).is_some_and(|topic| topic.awaits_restored_offsets())
         };
         if changes.iter().any(is_news) {
             self.remove_classic_members(&group, topics, now, out);
@@ -58,7 +58,7 @@ impl Shard {
         self.answer(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
     }
 
-    fn check_restore(
+    pub(super) fn check_restore(
         &self,
         request: &internal::RestoreOffsets,
         topics: &dyn ImageTopics,
@@ -72,7 +72,9 @@ impl Shard {
             let message = "the coordinator's metadata is older than the broker's";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
-        self.room_for_group(&group)?;
+        if !request.is_queue {
+            self.room_for_group(&group)?;
+        }
         Ok(group)
     }
 
@@ -86,7 +88,7 @@ impl Shard {
         topics: &dyn ImageTopics,
     ) -> Result<(), Refusal> {
         let Some(topic) = topics.image().topic(name) else { return Ok(()) };
-        if !topic.config.remote_storage_enable {
+        if !topic.config.remote_storage_enable && !topic.is_restoring() {
             return Ok(());
         }
         let waits = |partition| self.waits(group, topic, partition, topics);

@@ -5,6 +5,7 @@ mod set_aside;
 mod skip;
 mod store;
 
+use super::backup::age_text;
 use super::broker::{known_json, state};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -113,9 +114,11 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
             "complaints": complaints,
             "security_warnings": cluster.security_warnings,
             "durability_warnings": durability_warnings,
+            "backup": backup_json(&cluster),
         }))?,
     }
     if global.output == OutputFormat::Text {
+        backup_text(&cluster).iter().for_each(|text| eprintln!("backup: {text}"));
         for warning in cluster.security_warnings.iter().chain(&durability_warnings) {
             eprintln!("warning: {warning}");
         }
@@ -124,6 +127,30 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
         return Ok(());
     }
     Err(CliError::failed("the cluster is not healthy").with_hint("for details: thalweg cluster describe"))
+}
+
+/// The age of the newest complete restore point. `None` if the cluster has no point and no schedule.
+fn backup_text(cluster: &proto::DescribeClusterResponse) -> Option<String> {
+    let backup = cluster.backup.as_ref()?;
+    match backup.newest_complete_age_ms {
+        _ if backup.restore_state() == proto::BackupRestoreState::Running => {
+            Some("a restore is in progress".to_owned())
+        }
+        Some(age) => Some(format!("the newest complete restore point is {} old", age_text(age))),
+        None => (backup.interval_ms > 0).then(|| "there is no complete restore point yet".to_owned()),
+    }
+}
+
+fn backup_json(cluster: &proto::DescribeClusterResponse) -> Value {
+    let describe = |backup: &proto::BackupStatus| {
+        json!({
+            "enabled": backup.is_enabled,
+            "interval_ms": backup.interval_ms,
+            "newest_complete_age_ms": backup.newest_complete_age_ms,
+            "is_restoring": backup.restore_state() == proto::BackupRestoreState::Running,
+        })
+    };
+    cluster.backup.as_ref().map_or(Value::Null, describe)
 }
 
 /// Formats a warning with its topics and its remedy.

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod backup;
 mod broker;
 mod cert;
 mod cluster;
@@ -20,6 +21,7 @@ mod user;
 pub use cert::run as cert;
 pub use profile::run as profile;
 
+use thalweg_cli_args::backups::BackupArgs;
 use thalweg_cli_args::delays::DelayedArgs;
 use thalweg_cli_args::queues::QueueArgs;
 use thalweg_cli_args::schemas::SchemaArgs;
@@ -68,6 +70,11 @@ pub fn transaction(global: &Global, args: TransactionArgs) -> CommandFuture<'_> 
 /// Runs `thalweg cluster`.
 pub fn cluster(global: &Global, args: ClusterArgs) -> CommandFuture<'_> {
     Box::pin(cluster::run(global, args))
+}
+
+/// Runs `thalweg backup`.
+pub fn backup(global: &Global, args: BackupArgs) -> CommandFuture<'_> {
+    Box::pin(backup::run(global, args))
 }
 
 /// Runs `thalweg health`.

@@ -7,6 +7,7 @@
 
 mod access;
 mod admin;
+pub mod backups;
 pub mod bench;
 mod cert;
 pub mod delays;

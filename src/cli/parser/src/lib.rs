@@ -7,6 +7,7 @@
 #![allow(missing_docs, reason = "clap prints doc comments as help, so only help texts have them")]
 
 mod access;
+mod backup;
 pub mod bare_numbers;
 mod cleaner;
 pub mod completions;
@@ -95,6 +96,8 @@ pub enum Command {
     Log(LogArgs),
     /// Describe and change the cluster: health, controllers, feature level, set-aside data
     Cluster(ClusterArgs),
+    /// Take, list and verify backups, and restore a cluster or topics to a point in time
+    Backup(thalweg_cli_args::backups::BackupArgs),
     /// Check whether one server is ready
     Health(HealthArgs),
     /// Measure the performance of a cluster

@@ -2,6 +2,7 @@
 //! they share with `operator`. Each flag can also be set in a settings file.
 
 use super::access::AccessArgs;
+use super::backup::BackupFlags;
 use super::cleaner::CleanerArgs;
 use super::connection_limits::ConnectionLimitArgs;
 use super::group_config::GroupConfigArgs;
@@ -130,6 +131,8 @@ pub struct DevArgs {
     pub cleaner: CleanerArgs,
     #[command(flatten)]
     pub store: StoreArgs,
+    #[command(flatten)]
+    pub backup: BackupFlags,
     #[command(flatten)]
     pub repair: RepairArgs,
     #[command(flatten)]
@@ -403,6 +406,8 @@ pub struct BrokerArgs {
     pub cleaner: CleanerArgs,
     #[command(flatten)]
     pub store: StoreArgs,
+    #[command(flatten)]
+    pub backup: BackupFlags,
     #[command(flatten)]
     pub repair: RepairArgs,
     #[command(flatten)]

@@ -1,6 +1,7 @@
 //! The admin client: topics, consumer groups, offsets and the cluster.
 
 mod access;
+mod backups;
 mod cluster;
 mod delays;
 mod deleted_topics;

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
+use thalweg_core::metadata::backup::BackupChange;
 use thalweg_core::metadata::command::{
     AllocateProducerIds, BeginLeadership, BrokerRef, CreateTopic, DeleteTopic, InitCluster, PlacementSpec,
     RegisterBroker, TopicRef,
@@ -115,6 +116,11 @@ impl ControllerCalls for MemoryControllers {
 
     fn is_confirmed(&self) -> bool {
         true
+    }
+
+    fn change_backup(&self, change: BackupChange, _: Duration) -> CallFuture<'_, MetadataVersion> {
+        let applied = self.try_apply(Command::Backup(change)).map(|_| self.metadata.snapshot().version());
+        Box::pin(async { applied })
     }
 
     fn set_aside_data(&self, _: Duration) -> CallFuture<'_, v1::ListSetAsideResponse> {

@@ -169,6 +169,12 @@ impl AccessImage {
         Ok(())
     }
 
+    /// Removes all users, tokens, rules, roles and quotas.
+    pub(crate) fn clear(&mut self, version: MetadataVersion) {
+        *self = self.emptied(self.restoring);
+        self.version = version;
+    }
+
     fn emptied(&self, restoring: Option<Restoring>) -> AccessImage {
         let mut empty = AccessImage::default();
         (empty.generation, empty.restoring) = (self.generation, restoring);

@@ -133,6 +133,9 @@ macro_rules! catalogue {
 }
 
 catalogue! {
+    "backup.enable" Kind::Bool, None, "true",
+        Bool(flag) => config { config.backup_enable = flag },
+        "Whether restore points have the topic's records. If false, a restore creates the topic with its settings, and without records.";
     "cleanup.policy" Kind::CleanupPolicy, None, "delete",
         Word(word) => config { config.cleanup_policy = CleanupPolicy::from_word(word) },
         "What happens to old records. \"delete\" deletes whole segments when retention.ms or retention.bytes is reached. \"compact\" keeps the last record of each key, and refuses records without a key. \"compact,delete\" does both, and an empty value keeps all records.";

@@ -24,8 +24,8 @@ use crate::batch::TimestampType;
 use crate::compression::Compression;
 use crate::group::GroupId;
 use crate::metadata::features::{
-    DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, SUBJECT_STRATEGIES_LEVEL,
-    TIER_LEVEL, VALIDATION_LEVEL,
+    BACKUP_LEVEL, DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL,
+    SUBJECT_STRATEGIES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
 };
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
@@ -125,6 +125,8 @@ impl LocalLimit {
 /// bytes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
+    /// `backup.enable`.
+    pub backup_enable: bool,
     /// `cleanup.policy`. Default `delete`.
     pub cleanup_policy: CleanupPolicy,
     /// `compression.type`. Default: the codec of the producer.
@@ -220,6 +222,7 @@ impl Default for TopicConfig {
         const HOUR_MS: i64 = 60 * MINUTE_MS;
         const DAY_MS: i64 = 24 * HOUR_MS;
         TopicConfig {
+            backup_enable: true,
             cleanup_policy: CleanupPolicy::default(),
             compression_type: TopicCompression::Producer,
             dedup_window_ms: 3_600_000,
@@ -355,6 +358,7 @@ pub fn level_of(key: &str, value: &str) -> u16 {
 /// The first feature level whose programs all know this key.
 pub fn level_of_key(key: &str) -> u16 {
     match key {
+        "backup.enable" => BACKUP_LEVEL,
         "remote.max.lag.ms" => TIER_LEVEL,
         _ if key.starts_with("retention.queues") => HELD_RETENTION_LEVEL,
         "dedup.window.ms" => MESSAGE_IDS_LEVEL,

@@ -115,7 +115,7 @@ impl Group {
     }
 
     /// The record of the group itself.
-    pub(super) fn value(&self) -> GroupValue {
+    pub fn value(&self) -> GroupValue {
         GroupValue {
             epoch: self.epoch,
             target_epoch: self.target_epoch,

@@ -24,6 +24,11 @@ impl OffsetsWait {
 }
 
 impl TopicImage {
+    /// Whether a restore from tiered storage or from a backup is still to commit the offsets of its groups.
+    pub fn awaits_restored_offsets(&self) -> bool {
+        self.awaits_offsets || self.is_restoring()
+    }
+
     /// Whether the offsets that a shard has lost at this version are still to be recovered.
     pub fn lacks_offsets_lost_at(&self, lost_at: MetadataVersion) -> bool {
         self.config.remote_storage_enable && self.offsets_recovered < lost_at
@@ -59,7 +64,7 @@ impl MetadataImage {
 
     /// Whether the groups of a shard wait for their offsets in a topic.
     pub fn offsets_wait(&self, topic: &TopicImage, shard: PartitionId) -> Option<OffsetsWait> {
-        if topic.awaits_offsets {
+        if topic.awaits_restored_offsets() {
             return Some(OffsetsWait::Restore);
         }
         let shard = TopicPartition::new(self.topic(OFFSETS_TOPIC)?.name.clone(), shard);

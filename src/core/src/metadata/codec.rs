@@ -1,6 +1,7 @@
 //! Encodes commands and images: one format byte, then MessagePack with field names. So a new field needs no
 //! new format.
 
+use super::backup::{BackupState, Restoring};
 use super::command::Command;
 use super::counts::PartitionCounts;
 use super::deleted::{DeletedTopic, DeletedTopics, GracePeriod};
@@ -167,6 +168,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             owners_key: image.owners_key,
             to_purge: &image.to_purge,
             deleted: image.deleted_topics().map(|deleted| StoredDeletedTopic::of(deleted)).collect(),
+            backup: &image.backup,
         },
     );
     // A map of up to 15 fields begins with one byte, which holds their number.
@@ -242,6 +244,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         owners_key: stored.owners_key,
         to_purge: Arc::new(stored.to_purge),
         deleted,
+        backup: stored.backup,
     };
     invariants::check(&image)?;
     Ok(image)
@@ -274,6 +277,8 @@ struct StoredImage {
     to_purge: BTreeSet<TopicId>,
     #[serde(default)]
     deleted: Vec<StoredDeletedTopic>,
+    #[serde(default)]
+    backup: BackupState,
 }
 
 /// The fields of [`StoredImage`] before the topics.
@@ -306,6 +311,8 @@ struct LastFields<'a> {
     to_purge: &'a BTreeSet<TopicId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deleted: Vec<StoredDeletedTopic>,
+    #[serde(skip_serializing_if = "BackupState::is_empty")]
+    backup: &'a BackupState,
 }
 
 fn is_empty(leaderships: &Arc<Vec<Leadership>>) -> bool {
@@ -329,6 +336,8 @@ struct StoredTopic {
     awaits_offsets: bool,
     #[serde(default, skip_serializing_if = "is_zero")]
     offsets_recovered: MetadataVersion,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restoring: Option<Arc<Restoring>>,
 }
 
 impl StoredTopic {
@@ -342,6 +351,7 @@ impl StoredTopic {
             configured: topic.configured,
             awaits_offsets: topic.awaits_offsets,
             offsets_recovered: topic.offsets_recovered,
+            restoring: topic.restoring.clone(),
         }
     }
 
@@ -356,6 +366,7 @@ impl StoredTopic {
             configured: self.configured,
             awaits_offsets: self.awaits_offsets,
             offsets_recovered: self.offsets_recovered,
+            restoring: self.restoring,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The commands that change the metadata, and their responses. The Raft log stores commands with their field
 //! names. So a field must never be renamed, and a new field needs a default.
 
+use super::backup::BackupChange;
 use super::deleted::Deletion;
 use super::history::LeadershipId;
 use super::image::Endpoint;
@@ -83,6 +84,8 @@ pub enum Command {
     Tier(TierChange),
     /// Deletes a topic with a grace period, or changes such a deleted topic.
     Deletion(Deletion),
+    /// Notes a restore point, or restores from one.
+    Backup(BackupChange),
 }
 
 /// See [`Command::InitCluster`].

@@ -1,5 +1,6 @@
 //! The cluster's metadata at one version: an immutable value that is cheap to clone.
 
+use super::backup::{BackupState, Restoring};
 use super::counts::PartitionCounts;
 use super::deleted::DeletedTopics;
 use super::history::Leadership;
@@ -155,6 +156,8 @@ pub struct TopicImage {
     pub awaits_offsets: bool,
     /// Offsets that were lost up to this version are recovered from the object store, or were never there.
     pub offsets_recovered: MetadataVersion,
+    /// Set while its records are copied from a restore point.
+    pub restoring: Option<Arc<Restoring>>,
 }
 
 impl TopicImage {
@@ -210,6 +213,7 @@ pub struct MetadataImage {
     pub(super) owners_key: Option<[u8; 16]>,
     pub(super) to_purge: Arc<BTreeSet<TopicId>>,
     pub(super) deleted: DeletedTopics,
+    pub(super) backup: BackupState,
 }
 
 impl MetadataImage {

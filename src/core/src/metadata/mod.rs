@@ -10,6 +10,7 @@
 
 mod apply;
 mod awaited_offsets;
+pub mod backup;
 pub mod balance;
 pub mod codec;
 pub mod command;

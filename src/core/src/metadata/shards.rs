@@ -155,11 +155,11 @@ fn next(epoch: LeaseEpoch) -> LeaseEpoch {
     LeaseEpoch(epoch.get().saturating_add(1))
 }
 
-/// The shards of one internal topic. Empty if the topic does not exist, or if the feature level does not have
-/// it.
+/// The shards of one internal topic. Empty if the topic does not exist or is being restored, or if the feature
+/// level does not have it.
 pub(super) fn shards_of(image: &MetadataImage, topic: &str) -> impl Iterator<Item = TopicPartition> {
     let is_served = topic != TRANSACTIONS_TOPIC || image.feature_level >= TRANSACTIONS_LEVEL;
-    let topic = image.topic(topic).filter(|topic| topic.internal && is_served);
+    let topic = image.topic(topic).filter(|topic| topic.internal && is_served && !topic.is_restoring());
     topic
         .into_iter()
         .flat_map(|topic| topic.partitions().map(|(id, _)| TopicPartition::new(topic.name.clone(), id)))

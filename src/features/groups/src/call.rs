@@ -68,11 +68,14 @@ pub async fn restore(
     groups: &Groups,
     caller: &Caller,
     request: v1::CommitOffsetsRequest,
+    kind: v1::GroupKind,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let v1::CommitOffsetsRequest { group_id, offsets, .. } = request;
+    let is_queue = kind == v1::GroupKind::Queue;
     let group = Ids::stored(&groups.context).group(&group_id, "group_id")?;
     let metadata_version = groups.context.metadata.image().version().get();
-    let call = Call::RestoreOffsets(internal::RestoreOffsets { group_id, offsets, metadata_version });
+    let call =
+        Call::RestoreOffsets(internal::RestoreOffsets { group_id, offsets, metadata_version, is_queue });
     match ask(groups, caller, &group, call).await? {
         (Reply::CommitOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),

@@ -102,8 +102,9 @@ impl Groups {
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
+        kind: v1::GroupKind,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(call::restore(self, caller, request))
+        Box::pin(call::restore(self, caller, request, kind))
     }
 
     /// Serves FetchOffsets.

@@ -277,5 +277,5 @@ pub async fn fetch_offsets(
 
 fn is_any_restoring(groups: &Groups, topics: &[v1::TopicPartitions]) -> bool {
     let image = groups.context.metadata.image();
-    topics.iter().any(|named| image.topic(&named.topic).is_some_and(|topic| topic.awaits_offsets))
+    topics.iter().any(|named| image.topic(&named.topic).is_some_and(|topic| topic.awaits_restored_offsets()))
 }

@@ -109,7 +109,7 @@ impl Log {
 
     /// Whether missing offsets are expected: the policy contains `compact`, or the log was compacted earlier.
     /// Other logs can have gaps too, if they were copied from a compacted log.
-    pub(super) fn may_have_gaps(&self) -> bool {
+    pub fn may_have_gaps(&self) -> bool {
         self.config().cleanup_compact
             || self.cleaned_offset().is_some()
             || self.was_compacted.load(Ordering::Acquire)
@@ -166,6 +166,7 @@ impl Log {
         };
         let bound = self.high_watermark().min(self.last_stable_offset()).min(self.flushed_offset());
         let bound = unsynced.map_or(bound, |unsynced| bound.min(unsynced));
+        let bound = self.cleaning_limit().map_or(bound, |limit| bound.min(limit));
         let ends: Vec<_> = segments.iter().skip(1).map(|segment| segment.base()).collect();
         let mut count = ends.iter().take_while(|end| **end <= bound).count();
         // Damaged segments are repaired first, because compaction would hide the damage.
@@ -203,8 +204,11 @@ impl Log {
         }))
     }
 
-    /// The first offset that a follower with an open stream has not read yet.
+    /// The first offset that a follower with an open stream, or a backup, may not have read yet.
     pub(crate) fn first_unreplicated(&self) -> Offset {
+        if self.cleaning_limit().is_some() {
+            return Offset::ZERO;
+        }
         self.tail.slowest_reader().unwrap_or(Offset(i64::MAX))
     }
 

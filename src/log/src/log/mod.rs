@@ -14,6 +14,7 @@
 mod aborts;
 mod append;
 mod clean;
+mod cleaning_limit;
 mod condition;
 mod cut;
 mod damage;
@@ -45,6 +46,7 @@ mod undecided;
 pub(crate) use aborts::AbortedWalk;
 pub use append::Appended;
 pub(crate) use clean::{Cleanable, LastBatch};
+pub use cleaning_limit::CleaningLimit;
 pub use condition::Found;
 pub use cut::CutFile;
 pub use damage::{DamagedRange, SegmentRepair};
@@ -150,6 +152,8 @@ pub struct Log {
     deleted_ids: deleted_ids::DeletedIds,
     cut: cut::CutRecords,
     tier: tier::TierProgress,
+    /// The offsets of all [`CleaningLimit`]s.
+    cleaning_limits: Mutex<Vec<Offset>>,
 }
 
 /// State that only one append at a time may use.

@@ -312,6 +312,7 @@ fn assemble(
         report,
         cut: Default::default(),
         tier: Default::default(),
+        cleaning_limits: Default::default(),
     });
     volume.registry.all.insert(log.topic_partition(), &log.me);
     if was_compacted {

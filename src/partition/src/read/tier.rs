@@ -217,6 +217,6 @@ fn report(partition: &Partition, offset: Offset, error: TierError) -> ApiError {
 }
 
 /// The error for an offset that the partition does not have.
-pub(super) fn out_of_range(partition: &Partition, offset: Offset) -> ApiError {
+pub(crate) fn out_of_range(partition: &Partition, offset: Offset) -> ApiError {
     errors::offset_out_of_range(offset, partition.log_start(), partition.log().high_watermark())
 }

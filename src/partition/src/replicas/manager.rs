@@ -8,6 +8,7 @@
 //! ```
 //! Only the differences between two images are applied, so the work depends on the number of changes.
 
+use super::commit_hold::Holds;
 use super::partition::{FollowersLog, Partition};
 use super::role::Role;
 use super::strays::{Verdict, judge, known_topic};
@@ -66,6 +67,7 @@ pub struct ReplicaManager {
     /// The newest incarnation of each follower that has sent a ping.
     pinging: Mutex<BTreeMap<BrokerId, BrokerRef>>,
     tier: Option<Arc<BrokerTier>>,
+    holds: Arc<Holds>,
 }
 
 /// What this broker has of a partition.
@@ -108,6 +110,7 @@ impl ReplicaManager {
             id_reads: Arc::new(Semaphore::new(crate::message_ids::DISK_READS)),
             pinging: Mutex::default(),
             tier: None,
+            holds: Arc::default(),
         }
     }
 
@@ -124,6 +127,11 @@ impl ReplicaManager {
     /// The logs.
     pub fn logs(&self) -> &Arc<LogManager> {
         &self.logs
+    }
+
+    /// Counts the holds on this broker's commits.
+    pub(super) fn holds(&self) -> &Holds {
+        &self.holds
     }
 
     /// Limits the disk reads of all partitions that load their message ids.
@@ -346,7 +354,7 @@ impl ReplicaManager {
             Some(before) if before.image.config == topic.config => None,
             _ => Some(log_config(&topic.config)),
         };
-        let settings = TopicSettings::from(&*topic.config);
+        let settings = TopicSettings::of(topic);
         let partitions: Vec<_> = topic
             .partitions()
             .map(|(index, state)| {
@@ -423,7 +431,11 @@ impl ReplicaManager {
         if role.leader != self.me || role.leader_epoch != epoch || partition.is_retired() {
             return Ok(false);
         }
-        partition.log().lead_when_complete(epoch)?;
+        if role.settings.is_restoring {
+            partition.log().set_complete();
+        } else {
+            partition.log().lead_when_complete(epoch)?;
+        }
         partition.set_role(role);
         Ok(true)
     }
@@ -505,7 +517,8 @@ impl ReplicaManager {
         {
             log.mark_end_missing(tier.end);
         }
-        let leads = role.leader == self.me && log.may_lead();
+        // A leader that restores appends batches of earlier epochs, as a follower does.
+        let leads = role.leader == self.me && log.may_lead() && !role.settings.is_restoring;
         let mode = if leads { LogMode::Leading } else { LogMode::Following };
         log.begin_epoch(role.leader_epoch, mode)?;
         if planted(Bug::TruncateToHighWatermark) && mode == LogMode::Following {
@@ -562,7 +575,14 @@ impl ReplicaManager {
         })?;
         // A log that was found on disk may have been opened with an older configuration.
         log.update_config(wanted.config);
-        let role = Role::of(state, &TopicSettings::from(&*topic.config));
+        // Every replica begins there by itself, so that none in the ISR is below the leader's start.
+        if let Some(first) = topic.first_restored_offset(missing.index)
+            && log.log_end_offset() < first
+        {
+            let begun = log.truncate_fully_and_start_at(first, state.leader_epoch);
+            begun.map_err(|error| errors::of_read(&error, first))?;
+        }
+        let role = Role::of(state, &TopicSettings::of(topic));
         self.fence(&log, &role).map_err(|error| errors::of_append(&error))?;
         tracing::debug!(
             partition = %wanted.partition, end = %log.log_end_offset(), is_confirmed = !log.is_unconfirmed(),
@@ -570,6 +590,7 @@ impl ReplicaManager {
             "partition opened"
         );
         let partition = Partition::new(wanted.partition, topic.id, self.me, log, role, self.tracing.clone());
+        partition.obey_holds(&self.holds);
         self.tier.iter().for_each(|tier| partition.tier().set_broker(tier));
         self.assignments.post(Assignment::of(&partition, self.me));
         Ok(partition)
@@ -606,7 +627,9 @@ impl MissingReplica {
     /// This broker may have had them too, before its disk was replaced by an older copy.
     fn is_new(&self) -> bool {
         self.topic.partition(self.index).is_none_or(|state| {
-            state.leader_epoch == LeaderEpoch(0) && state.partition_epoch == PartitionEpoch(0)
+            // A restored partition begins above the epochs of its records.
+            let is_first_epoch = state.leader_epoch == LeaderEpoch(0) || self.topic.is_restoring();
+            is_first_epoch && state.partition_epoch == PartitionEpoch(0)
         })
     }
 

@@ -1,6 +1,7 @@
 //! The replicas on this broker, and their roles from the metadata.
 
 mod assignment;
+mod commit_hold;
 mod deleted;
 mod hand_over_requests;
 mod isr_checks;
@@ -16,6 +17,7 @@ mod unreachable;
 mod waiter;
 
 pub use assignment::{Assignment, Assignments, Target};
+pub use commit_hold::CommitHold;
 pub use hand_over_requests::{HandOver, HandOverReason, HandOverRequests};
 pub use isr_checks::IsrChecks;
 pub use leader_contact::LeaderContact;

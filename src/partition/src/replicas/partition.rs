@@ -9,6 +9,7 @@
 //!   fsync ──────────┘
 //! ```
 
+use super::commit_hold::Holds;
 use super::leader_contact::LeaderContact;
 use super::role::{IsrProposal, Role};
 use super::traffic::Traffic;
@@ -19,8 +20,8 @@ use crate::tier::ReplicaTier;
 use crate::trace::{FollowerSpans, TracedBatch, Traces, Tracing};
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::{Mutex, MutexGuard};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::replication::ReplicaProgress;
@@ -69,6 +70,7 @@ pub struct Partition {
     traces: Traces,
     id_load: Mutex<LoadState>,
     tier: ReplicaTier,
+    holds: OnceLock<Arc<Holds>>,
 }
 
 impl Partition {
@@ -101,6 +103,7 @@ impl Partition {
             traces: Traces::new(tracing),
             id_load: Mutex::default(),
             tier: ReplicaTier::default(),
+            holds: OnceLock::new(),
         });
         let listener: Arc<dyn FlushListener> = Arc::clone(&partition) as Arc<dyn FlushListener>;
         partition.log.set_flush_listener(Arc::downgrade(&listener));
@@ -517,6 +520,18 @@ impl Partition {
         self.leader.lock().as_ref().is_some_and(LeaderState::is_high_watermark_held)
     }
 
+    /// Lets the broker's [`CommitHold`](super::CommitHold)s apply to this partition.
+    pub(super) fn obey_holds(&self, holds: &Arc<Holds>) {
+        self.holds.get_or_init(|| Arc::clone(holds));
+    }
+
+    /// Moves the high watermark after a [`CommitHold`](super::CommitHold).
+    pub(super) fn resume_commits(&self) {
+        if let Some(state) = &*self.leader.lock() {
+            self.advance(state);
+        }
+    }
+
     fn mark_everyone(&self) {
         self.waiters.mark_all();
         self.followers.mark_all();
@@ -533,7 +548,10 @@ impl Partition {
         let isr_flushed = state.isr_flushed(own).get();
         let isr_flushed_moved = self.isr_flushed.swap(isr_flushed, Ordering::AcqRel) < isr_flushed;
         let before = self.log.high_watermark();
-        let after = state.high_watermark(before, own);
+        let mut after = state.high_watermark(before, own);
+        if after > before && self.holds.get().is_some_and(|holds| holds.is_held()) {
+            after = before;
+        }
         if after > before {
             self.log.set_high_watermark(after);
         }

@@ -242,7 +242,7 @@ fn origin(queue: &'static str, letter: &proto::Record) -> Option<Queued> {
 }
 
 /// The committed records of a topic, each with its partition.
-async fn read_topic(api: &Api, topic: &str) -> Vec<(i32, proto::Record)> {
+pub(super) async fn read_topic(api: &Api, topic: &str) -> Vec<(i32, proto::Record)> {
     let request = proto::TailRequest {
         topic: topic.to_owned(),
         start: proto::TailStart::Earliest.into(),

@@ -10,8 +10,8 @@ use thalweg_core::metadata::features::JOB_CONTROL_LEVEL;
 use thalweg_core::queue::settings::{JOB_TIMEOUT, KEYS, PAUSED, Settings};
 use thalweg_core::queue::{Queue, QueueValue};
 use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicName};
-use thalweg_proto::internal::v1::QueueReply;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::internal::v1::{QueueReply, RestoreOffsets};
 use thalweg_proto::v1;
 
 impl Shard {
@@ -180,6 +180,49 @@ impl Shard {
             offsets.iter().for_each(|(at, offset)| entry.queue.reset(*at, *offset, time));
             Ok(QueueReply::default())
         })
+    }
+
+    /// Lets a queue continue at its saved offsets in topics that are being restored, also if it has workers. It
+    /// ignores other topics, so a late or repeated call never moves it back.
+    pub(in crate::shard) fn restore_queue_offsets(
+        &mut self,
+        call: CallId,
+        request: &RestoreOffsets,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) {
+        let id = match self.check_restore(request, topics) {
+            Ok(id) => id,
+            Err(refusal) => return out.replies.push((call, Err(refusal))),
+        };
+        let reset = |entry: &mut Entry, time| {
+            for saved in &request.offsets {
+                let Some(topic) = topics.image().topic(&saved.topic).filter(|topic| topic.is_restoring())
+                else {
+                    continue;
+                };
+                let at = TopicIdPartition { topic: topic.id, partition: PartitionId(saved.partition) };
+                if !entry.queue.value().topics.contains_key(&topic.name) {
+                    return Err(Refusal::new(
+                        ErrorCode::PolicyViolation,
+                        "the queue does not read this topic",
+                    ));
+                }
+                if entry.queue.name_of(at).is_none() {
+                    return Err(Refusal::new(
+                        ErrorCode::CoordinatorNotAvailable,
+                        "the queue has not opened the topic",
+                    ));
+                }
+                entry.queue.reset(at, saved.offset.max(0), time);
+                entry.must_write = true;
+            }
+            Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse::default()))
+        };
+        let reply = self.with_queue(&mut Context { id: &id, topics, now, out }, reset);
+        let unknown = || Err(Refusal::new(ErrorCode::PolicyViolation, "this cluster has no such queue"));
+        self.answer_for_queue(&id, call, reply.unwrap_or_else(unknown), out);
     }
 
     /// Lets a queue forget topics.

@@ -93,7 +93,12 @@ impl Rig {
 
 fn restore_call(offsets: &[(i32, i64)], metadata_version: u64) -> ShardCall {
     let v1::CommitOffsetsRequest { group_id, offsets, .. } = commit("g", "t", offsets);
-    ShardCall::RestoreOffsets(internal::RestoreOffsets { group_id, offsets, metadata_version })
+    ShardCall::RestoreOffsets(internal::RestoreOffsets {
+        group_id,
+        offsets,
+        metadata_version,
+        is_queue: false,
+    })
 }
 
 #[test]

@@ -141,6 +141,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
         },
         cleaner: args.cleaner.config(),
         store: args.store.config(StoreConfig::default().interval)?,
+        backup: args.backup.config(None)?,
         access,
         server: args.connection_limits.server(),
         scan_rate: args.scan_rate,

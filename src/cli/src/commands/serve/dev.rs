@@ -344,6 +344,10 @@ async fn start_brokers(
     let kafka = first_kafka_port(args, brokers, listen).await?;
     let mut http = Some(http_port(args, brokers, listen).await?);
     let store = object_store(args)?;
+    let backup = args.backup.config(store.location.clone())?;
+    if let Some(thalweg_broker::StoreLocation::Folder(folder)) = &backup.location {
+        create_private_folder(folder)?;
+    }
     for index in 0..brokers {
         let nth = |flag: &str, first: SocketAddr| match first.port() {
             0 => Ok(first),
@@ -368,6 +372,7 @@ async fn start_brokers(
             http: http.take(),
             cleaner: args.cleaner.config(),
             store: store.clone(),
+            backup: backup.clone(),
             drop_damaged_records: args.repair.drop_damaged_records.clone(),
             max_message_ids: args.dedup.max_message_ids,
             tls: tls.cloned(),
@@ -391,12 +396,15 @@ fn object_store(args: &DevArgs) -> Result<thalweg_broker::StoreConfig, CliError>
     let mut store = args.store.config(Duration::from_secs(1))?;
     if store.location.is_none() {
         let folder = args.data_dir.join("object-store");
-        let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-        created
-            .map_err(|error| CliError::failed(format_args!("cannot create {}: {error}", folder.display())))?;
+        create_private_folder(&folder)?;
         store.location = Some(thalweg_broker::StoreLocation::Folder(folder));
     }
     Ok(store)
+}
+
+fn create_private_folder(folder: &Path) -> Result<(), CliError> {
+    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    created.map_err(|error| CliError::failed(format_args!("cannot create {}: {error}", folder.display())))
 }
 
 /// The first broker's port for the web console. It answers for all brokers.

@@ -2,6 +2,7 @@
 //! So a refused command has no effect.
 
 mod awaited_offsets;
+mod backup;
 mod brokers;
 mod controllers;
 mod coordinators;
@@ -58,6 +59,7 @@ pub fn apply(
         Command::CreateTopic(command) => topics::create(image, command),
         Command::DeleteTopic(command) => topics::delete(image, command),
         Command::Deletion(command) => deletion::change(image, command),
+        Command::Backup(command) => backup::change(image, command),
         Command::CreatePartitions(command) => partitions::create(image, command),
         Command::AlterTopicConfig(command) => topics::alter_config(image, command),
         Command::AllocateProducerIds(command) => allocate_producer_ids(image, *command),

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 pub(super) fn create(image: &mut MetadataImage, command: &CreatePartitions) -> Result<Response, Refusal> {
     let topic = existing_topic(image, &command.name, "topic")?;
+    super::backup::check_not_restoring(topic)?;
     let (name, id, current) = (topic.name.clone(), topic.id, topic.partitions.len());
     if topic.internal {
         let message = format!("topic \"{name}\" is internal, so no partitions can be added");

@@ -204,6 +204,7 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
                 configured: image.version,
                 awaits_offsets: false,
                 offsets_recovered: MetadataVersion(0),
+                restoring: None,
             }
         }
     };

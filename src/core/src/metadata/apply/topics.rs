@@ -1,9 +1,11 @@
 //! Commands that create, configure and delete topics.
 
+use super::backup::{check_name_is_free, check_not_restoring};
 use super::coordinators::reassign_shards;
 use super::partitions::{check_assignments, check_room, check_total, choose_replicas, new_partition};
 use super::{existing_topic, find_changes_of, is_active_in, put_changes, rules};
 use crate::config::{self, ConfigError, Overrides, TopicConfig};
+use crate::metadata::backup::Restoring;
 use crate::metadata::command::{
     AlterTopicConfig, CreateTopic, DeleteTopic, PlacementSpec, Refusal, Response, TopicRef,
 };
@@ -17,6 +19,18 @@ use crate::{ErrorCode, MetadataVersion, TopicId};
 use std::sync::Arc;
 
 pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result<Response, Refusal> {
+    if !image.topics.contains_key(&command.name) {
+        check_name_is_free(image, &command.name)?;
+    }
+    insert(image, command, None)
+}
+
+/// Creates a topic, whether or not a restore has reserved its name.
+pub(super) fn insert(
+    image: &mut MetadataImage,
+    command: &CreateTopic,
+    restoring: Option<Arc<Restoring>>,
+) -> Result<Response, Refusal> {
     if image.topics.contains_key(&command.name) {
         let message = format!("topic \"{}\" exists already; choose another name", command.name);
         return Err(Refusal::field(ErrorCode::TopicAlreadyExists, "name", message));
@@ -60,6 +74,7 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result
         configured: MetadataVersion(0),
         awaits_offsets: false,
         offsets_recovered: image.last_loss_of_offsets(),
+        restoring,
     };
     image.topic_names.insert(topic.id, topic.name.clone());
     image.topics.insert(topic.name.clone(), Arc::new(topic));
@@ -95,11 +110,17 @@ pub(super) fn remove(image: &mut MetadataImage, topic: &TopicRef) -> Result<Arc<
         let message = format!("topic \"{}\" is internal and cannot be deleted", topic.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "name", message));
     }
+    check_not_restoring(&topic)?;
+    take_out(image, &topic);
+    Ok(topic)
+}
+
+/// Removes a topic without any check.
+pub(super) fn take_out(image: &mut MetadataImage, topic: &TopicImage) {
     image.counts.remove(&topic.partitions);
     image.topic_names.remove(&topic.id);
     image.topics.remove(&topic.name);
     reassign_shards(image, None);
-    Ok(topic)
 }
 
 pub(super) fn alter_config(
@@ -107,6 +128,7 @@ pub(super) fn alter_config(
     command: &AlterTopicConfig,
 ) -> Result<Response, Refusal> {
     let before = Arc::clone(existing_topic(image, &command.name, "topic")?);
+    check_not_restoring(&before)?;
     let done = Response::Topic { name: before.name.clone(), id: before.id };
     let set = normalized(&command.set, "set")?;
     check_level(image, &set, "set")?;
@@ -128,6 +150,11 @@ pub(super) fn alter_config(
     {
         let lost = if before.name.as_str() == SCHEMAS_TOPIC { "schemas" } else { "delayed records" };
         let message = format!("{key} of {} cannot be changed, because it could lose {lost}", before.name);
+        return Err(Refusal::field(ErrorCode::PolicyViolation, "set", message));
+    }
+    if before.internal && !config.backup_enable {
+        let message =
+            format!("{} cannot be left out of backups, because every restore needs it", before.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "set", message));
     }
     let is_in_store =

@@ -1,0 +1,127 @@
+//! [`ObjectWriter`]: writes batches into data objects.
+
+use crate::{ObjectId, PointId, Series};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use thalweg_core::crc32c;
+use thalweg_tier::{TierError, objects};
+use tokio::task::JoinSet;
+
+/// The largest size of an object, unless it has one larger batch.
+pub const MAX_OBJECT_BYTES: usize = 8 << 20;
+/// The largest size of an extent that shares its object.
+pub const MAX_SHARED_BYTES: usize = 4 << 20;
+/// How many objects are sent at the same time.
+const PARALLEL_UPLOADS: usize = 6;
+/// The pauses between the attempts to write an object. The store's client retries quickly within each.
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
+
+/// Where bytes are stored. The fields are those of an [`Extent`](crate::Extent).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Place {
+    /// The object.
+    pub object: ObjectId,
+    /// The place of the first byte in the object.
+    pub position: u32,
+    /// The number of bytes.
+    pub len: u32,
+    /// Their CRC-32C.
+    pub crc: u32,
+}
+
+/// Writes the data objects of one point. A place counts only if [`finish`](Self::finish) does not name its object.
+pub struct ObjectWriter {
+    series: Series,
+    point: PointId,
+    /// The shared object that is being filled, and its content.
+    shared: Option<(ObjectId, Vec<u8>)>,
+    uploads: JoinSet<Result<(), (ObjectId, TierError)>>,
+    failed: BTreeMap<ObjectId, TierError>,
+}
+
+impl ObjectWriter {
+    /// A writer that has sent nothing.
+    pub fn new(series: Series, point: PointId) -> ObjectWriter {
+        ObjectWriter { series, point, shared: None, uploads: JoinSet::new(), failed: BTreeMap::new() }
+    }
+
+    /// The error of an upload that has failed. Further uploads would probably fail too.
+    pub fn failure(&self) -> Option<&TierError> {
+        self.failed.values().next()
+    }
+
+    /// Begins to upload the pieces as one object.
+    pub async fn write_own(&mut self, pieces: Vec<Bytes>) -> Place {
+        let object = self.new_id();
+        let place = place_of(object, 0, &pieces);
+        self.upload(object, pieces).await;
+        place
+    }
+
+    /// Adds at most [`MAX_SHARED_BYTES`] to an object that other partitions use too.
+    pub async fn write_shared(&mut self, pieces: &[Bytes]) -> Place {
+        let len: usize = pieces.iter().map(Bytes::len).sum();
+        if let Some((object, content)) =
+            self.shared.take_if(|(_, content)| content.len() + len > MAX_OBJECT_BYTES)
+        {
+            self.upload(object, vec![content.into()]).await;
+        }
+        let (object, mut content) = self.shared.take().unwrap_or_else(|| (self.new_id(), Vec::new()));
+        let place = place_of(object, content.len(), pieces);
+        pieces.iter().for_each(|piece| content.extend_from_slice(piece));
+        self.shared = Some((object, content));
+        place
+    }
+
+    /// Waits for all uploads, and returns the objects that could not be written.
+    pub async fn finish(mut self) -> BTreeMap<ObjectId, TierError> {
+        if let Some((object, content)) = self.shared.take() {
+            self.upload(object, vec![content.into()]).await;
+        }
+        self.wait_until_at_most(0).await;
+        self.failed
+    }
+
+    fn new_id(&self) -> ObjectId {
+        ObjectId { point: self.point, random: rand::random() }
+    }
+
+    async fn upload(&mut self, object: ObjectId, pieces: Vec<Bytes>) {
+        self.wait_until_at_most(PARALLEL_UPLOADS - 1).await;
+        let store = self.series.store.clone();
+        let key = self.series.object_path(object);
+        self.uploads.spawn(async move {
+            let mut pauses = RETRY_PAUSES.into_iter();
+            loop {
+                match (objects::put(&*store.objects, &key, pieces.clone()).await, pauses.next()) {
+                    (Err(TierError::Unavailable(_)), Some(pause)) => tokio::time::sleep(pause).await,
+                    (result, _) => return result.map_err(|error| (object, error)),
+                }
+            }
+        });
+    }
+
+    async fn wait_until_at_most(&mut self, running: usize) {
+        while self.uploads.len() > running
+            && let Some(ended) = self.uploads.join_next().await
+        {
+            match ended {
+                Ok(result) => self.failed.extend(result.err()),
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                // The runtime stops, and no point must name the object.
+                Err(_) => std::future::pending().await,
+            }
+        }
+    }
+}
+
+fn place_of(object: ObjectId, position: usize, pieces: &[Bytes]) -> Place {
+    let len: usize = pieces.iter().map(Bytes::len).sum();
+    Place {
+        object,
+        position: u32::try_from(position).expect("a shared object has at most 8 MiB"),
+        len: u32::try_from(len).expect("a batch has less than 2 GiB"),
+        crc: pieces.iter().fold(0, |crc, piece| crc32c::append(crc, piece)),
+    }
+}

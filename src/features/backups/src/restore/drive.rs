@@ -1,0 +1,94 @@
+//! The first active broker's part of a restore: it creates the topics, waits for the copies, and finishes.
+
+use super::progress::{self, Failure, Progress};
+use super::source::{Source, Target, first_epoch};
+use super::{RETRY_PAUSE, offsets};
+use crate::Backups;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::time::Duration;
+use thalweg_backup::SavedPartition;
+use thalweg_core::metadata::backup::{BackupChange, RestoreScope, RestoreStep, Restoring};
+use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_core::{ErrorCode, Retriable};
+
+/// The time between two looks at the copies.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How many topics are created at the same time.
+const PARALLEL_CHANGES: usize = 16;
+/// The subject of this work's failures.
+const SUBJECT: &str = "restore";
+
+/// Drives the restore whenever this is the first active broker. Never ends.
+pub async fn drive(backups: &Backups, source: &Source, progress: &Progress) {
+    loop {
+        if !backups.is_first(&backups.engine.metadata.image()) {
+            progress.report(SUBJECT, None);
+            backups.wait_for_image(|image| backups.is_first(image)).await;
+        }
+        let result = advance(backups, source).await;
+        let pause = if result.is_ok() { POLL_INTERVAL } else { RETRY_PAUSE };
+        progress.report(SUBJECT, result.err());
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Takes the steps that are possible now.
+async fn advance(backups: &Backups, source: &Source) -> Result<(), Failure> {
+    let image = backups.engine.metadata.snapshot();
+    let mut missing = source.targets();
+    missing.retain(|target| image.topic_by_id(target.id).is_none());
+    let additions =
+        Vec::from_iter(missing.iter().map(|target| take_step(backups, source, add_topic(target))));
+    stream::iter(additions).buffer_unordered(PARALLEL_CHANGES).try_collect::<()>().await?;
+
+    let image = backups.engine.metadata.snapshot();
+    let copies = progress::of_cluster(backups, &image, source.spec.id).await;
+    if copies.done_partitions < copies.partitions {
+        return Ok(());
+    }
+    let mut warnings = Vec::new();
+    match &source.spec.scope {
+        RestoreScope::Cluster { with_access: true, .. } => {
+            for (index, changes) in (0..).zip(source.point.access.iter().flatten()) {
+                take_step(backups, source, RestoreStep::AddAccess { index, changes: changes.clone() })
+                    .await?;
+            }
+        }
+        RestoreScope::Cluster { .. } => {}
+        RestoreScope::Topics(_) => warnings = offsets::restore(backups, source).await?,
+    }
+    take_step(backups, source, RestoreStep::Finish { leader_epochs: image.restoring_epochs(), warnings })
+        .await?;
+    tracing::info!(point = %source.key.id, cluster = source.series.cluster_id, "the restore has finished");
+    Ok(())
+}
+
+/// The step that creates a topic.
+pub fn add_topic(target: &Target<'_>) -> RestoreStep {
+    let saved = target.saved;
+    let partitions = i32::try_from(saved.partitions.len()).unwrap_or(i32::MAX);
+    RestoreStep::AddTopic {
+        topic: CreateTopic {
+            name: target.name.clone(),
+            id: target.id,
+            placement: PlacementSpec::Counts { partitions, replication_factor: target.replication_factor },
+            overrides: saved.overrides.clone(),
+            seed: rand::random(),
+            internal: saved.is_internal,
+        },
+        restoring: Restoring {
+            source: saved.id,
+            first_offsets: saved.partitions.iter().map(SavedPartition::first_offset).collect(),
+        },
+        leader_epochs: saved.partitions.iter().map(first_epoch).collect(),
+    }
+}
+
+async fn take_step(backups: &Backups, source: &Source, step: RestoreStep) -> Result<(), Failure> {
+    backups.change(BackupChange::Step(source.spec.id, step)).await.map_err(|error| {
+        // A broker that is down for a moment makes the replication factor too high.
+        let is_lasting =
+            error.retriable() == Retriable::No && error.code != ErrorCode::InvalidReplicationFactor;
+        Failure { message: error.message, is_lasting }
+    })
+}

@@ -1,0 +1,74 @@
+//! Restores a cluster or some topics from a point. The metadata says what is left to do, so any broker can continue.
+
+mod choose;
+mod copy;
+mod drive;
+mod offsets;
+mod plan;
+mod progress;
+mod source;
+mod warnings;
+
+pub use plan::begin;
+pub use progress::{BrokerProgress, describe, progress_here, state};
+
+use crate::Backups;
+use parking_lot::Mutex;
+use progress::Progress;
+use source::Source;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::ErrorCode;
+use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::backup::{BackupChange, Restore, RestoreStep};
+use thalweg_partition::problems::ProblemKind;
+use thalweg_proto::{ApiError, v1};
+
+/// The pause before work that has failed is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// This broker's part of the restore in progress.
+#[derive(Default)]
+pub struct Restoring(Mutex<Option<Arc<Progress>>>);
+
+/// Does this broker's part of each restore. Never ends.
+pub async fn watch(backups: &Backups) {
+    loop {
+        let image = backups.wait_for_image(|image| image.running_restore().is_some()).await;
+        let Some(restore) = image.running_restore() else { continue };
+        let has_ended = |image: &MetadataImage| {
+            image.running_restore().is_none_or(|running| running.spec.id != restore.spec.id)
+        };
+        let progress = Arc::new(Progress::new(restore.spec.id, Arc::clone(&backups.engine.problems)));
+        *backups.restoring.0.lock() = Some(Arc::clone(&progress));
+        tokio::select! {
+            () = work(backups, restore, &progress) => {}
+            _ = backups.wait_for_image(has_ended) => {}
+        }
+        *backups.restoring.0.lock() = None;
+        backups.engine.problems.clear_except(ProblemKind::Backup, str::is_empty);
+    }
+}
+
+/// Never ends.
+async fn work(backups: &Backups, restore: &Restore, progress: &Progress) {
+    let source = loop {
+        let loaded = Source::load(backups, &restore.spec).await;
+        progress.report("restore point", loaded.as_ref().err().cloned());
+        match loaded {
+            Ok(source) => break source,
+            Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+        }
+    };
+    tokio::join!(copy::copy_all(backups, &source, progress), drive::drive(backups, &source, progress));
+}
+
+/// Serves CancelRestore.
+pub async fn cancel(backups: &Backups) -> Result<v1::CancelRestoreResponse, ApiError> {
+    let image = backups.current_image().await?;
+    let Some(restore) = image.running_restore() else {
+        return Err(ApiError::new(ErrorCode::PolicyViolation, "no restore is in progress"));
+    };
+    backups.change(BackupChange::Step(restore.spec.id, RestoreStep::Cancel)).await?;
+    Ok(v1::CancelRestoreResponse {})
+}

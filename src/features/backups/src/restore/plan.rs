@@ -1,0 +1,279 @@
+//! Checks the request for a restore, and begins it. Nothing changes before all checks have passed.
+
+use super::choose::{Chosen, choose, find_topic};
+use super::drive::add_topic;
+use super::progress::Failure;
+use super::source::Source;
+use super::warnings::warnings;
+use crate::{Backups, count, peer};
+use futures_util::future::join_all;
+use std::collections::BTreeSet;
+use thalweg_backup::select::{invalid, storage_error};
+use thalweg_backup::{Point, SavedTopic, listing};
+use thalweg_cluster_logs::api::stable_hash;
+use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_core::metadata::backup::{
+    BackupChange, ChosenTopic, MAX_NAMED_TOPICS, RestoreScope, RestoreSpec,
+};
+use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
+use thalweg_core::metadata::{Command, MetadataImage, dry_run};
+use thalweg_core::{ErrorCode, TopicId, TopicName, TopicPartition};
+use thalweg_proto::{ApiError, v1};
+use tonic_prost::prost::Message;
+
+/// The most topics that a response describes.
+const MAX_DESCRIBED: usize = 10_000;
+/// The most lost extents that an error names.
+const MAX_NAMED_LOSSES: usize = 10;
+
+/// Serves RestoreBackup.
+pub async fn begin(
+    backups: &Backups,
+    request: v1::RestoreBackupRequest,
+) -> Result<v1::RestoreBackupResponse, ApiError> {
+    backups.check_level()?;
+    check_request(&request)?;
+    let request_hash =
+        stable_hash(&[&v1::RestoreBackupRequest { validate_only: false, ..request.clone() }.encode_to_vec()]);
+    let image = backups.current_image().await?;
+    if let Some(restore) = image.running_restore() {
+        if restore.spec.request_hash != request_hash {
+            let message = "a restore with other arguments is in progress";
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("restore"));
+        }
+        let loaded = Source::load(backups, &restore.spec).await;
+        let source =
+            loaded.map_err(|Failure { message, .. }| ApiError::new(ErrorCode::StorageError, message))?;
+        let warnings = warnings(backups, &source, &request, &image);
+        return Ok(v1::RestoreBackupResponse { is_joined: true, ..describe(&source, &request, warnings) });
+    }
+
+    let chosen = choose(backups, &request).await?;
+    let spec = specify(backups, &request, request_hash, &chosen, &image)?;
+    let Chosen { series, key, point, newer_partial } = chosen;
+    let source = Source::new(spec, series, key, point);
+    check_metadata(&source, &image)?;
+    check_brokers(backups, &source, &image).await?;
+    check_objects(&source).await?;
+    let mut warnings = warnings(backups, &source, &request, &image);
+    if newer_partial > 0 {
+        warnings.push(format!("{newer_partial} newer points are not used, because they are partial"));
+    }
+    if !request.validate_only {
+        backups.change(BackupChange::BeginRestore(source.spec.clone())).await?;
+        tracing::info!(point = %key.id, cluster = source.series.cluster_id, "a restore begins");
+    }
+    Ok(describe(&source, &request, warnings))
+}
+
+fn check_request(request: &v1::RestoreBackupRequest) -> Result<(), ApiError> {
+    let is_whole = request.topics.is_empty();
+    if request.topics.len().max(request.except_topics.len()) > MAX_NAMED_TOPICS {
+        return Err(invalid("topics", format!("a restore can name at most {MAX_NAMED_TOPICS} topics")));
+    }
+    if let Some(name) = request.topics.iter().chain(&request.except_topics).find(|name| is_reserved(name)) {
+        return Err(invalid("topics", format!("{name} is internal, and cannot be chosen or left out")));
+    }
+    if !is_whole && (!request.except_topics.is_empty() || request.without_access) {
+        return Err(invalid(
+            "topics",
+            "except_topics and without_access are for a restore of the whole cluster",
+        ));
+    }
+    if is_whole && request.without_schemas {
+        return Err(invalid("without_schemas", "without_schemas is for a restore of chosen topics"));
+    }
+    if let Some(name) = request.new_names.keys().find(|name| !request.topics.contains(name)) {
+        return Err(invalid("new_names", format!("\"{name}\" gets a new name, but is not among the topics")));
+    }
+    Ok(())
+}
+
+fn specify(
+    backups: &Backups,
+    request: &v1::RestoreBackupRequest,
+    request_hash: u64,
+    chosen: &Chosen,
+    image: &MetadataImage,
+) -> Result<RestoreSpec, ApiError> {
+    if chosen.point.feature_level > image.feature_level() {
+        let message =
+            format!("the point needs feature level {}; upgrade this cluster", chosen.point.feature_level);
+        return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
+    }
+    let scope = if request.topics.is_empty() {
+        whole_scope(request, &chosen.point)?
+    } else {
+        let mut topics = chosen_topics(request, &chosen.point)?;
+        topics.extend(registry_to_restore(request, chosen, image)?);
+        RestoreScope::Topics(topics)
+    };
+    let brokers = image.brokers().filter(|broker| !broker.draining).count();
+    let own_internal = image.topic(OFFSETS_TOPIC).map_or(1, |topic| topic.replication_factor());
+    let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    Ok(RestoreSpec {
+        // JSON numbers are exact up to 2^53.
+        id: rand::random_range(1..1 << 53),
+        request_hash,
+        begun_at: backups.engine.clock.now(),
+        point: chosen.series.point_path(chosen.key).to_string(),
+        scope,
+        min_internal_replicas: request.replication_factor.unwrap_or(number(own_internal)),
+        min_replicas: request.replication_factor.unwrap_or(1),
+        max_replicas: request.replication_factor.unwrap_or(number(brokers)),
+    })
+}
+
+fn whole_scope(request: &v1::RestoreBackupRequest, point: &Point) -> Result<RestoreScope, ApiError> {
+    if point.topics.iter().all(|topic| topic.is_internal) && request.point_id.is_none() {
+        return Err(invalid(
+            "point",
+            "the newest selected restore point has no topics; choose an earlier one",
+        ));
+    }
+    let id = |name: &String| {
+        let message = format!("the point has no topic \"{name}\" to leave out");
+        find_topic(point, name).map(|topic| topic.id).ok_or_else(|| invalid("except_topics", message))
+    };
+    let except = request.except_topics.iter().map(id).collect::<Result<_, _>>()?;
+    Ok(RestoreScope::Cluster { except, with_access: !request.without_access })
+}
+
+fn chosen_topics(request: &v1::RestoreBackupRequest, point: &Point) -> Result<Vec<ChosenTopic>, ApiError> {
+    let mut topics = Vec::new();
+    let mut names = BTreeSet::new();
+    for entry in &request.topics {
+        let saved = find_topic(point, entry).expect("the chosen point has all topics");
+        let name = match request.new_names.get(entry) {
+            Some(name) if is_reserved(name) => {
+                return Err(invalid("new_names", format!("{name} is reserved")));
+            }
+            Some(name) => {
+                TopicName::new(name).map_err(|error| invalid("new_names", format!("\"{name}\": {error}")))?
+            }
+            None => saved.name.clone(),
+        };
+        if !names.insert(name.clone()) {
+            return Err(invalid("topics", format!("two of the topics would get the name {name}")));
+        }
+        topics.push(ChosenTopic { source: saved.id, id: TopicId(rand::random()), name });
+    }
+    Ok(topics)
+}
+
+/// The point's registry, if this cluster has none. Fails if the ids in the records may name other schemas here.
+fn registry_to_restore(
+    request: &v1::RestoreBackupRequest,
+    chosen: &Chosen,
+    image: &MetadataImage,
+) -> Result<Option<ChosenTopic>, ApiError> {
+    let Some(saved) = chosen.point.internal_topic(SCHEMAS_TOPIC).filter(|_| !request.without_schemas) else {
+        return Ok(None);
+    };
+    match image.topic(SCHEMAS_TOPIC) {
+        None => Ok(Some(ChosenTopic { source: saved.id, id: saved.id, name: saved.name.clone() })),
+        Some(own) if own.id == saved.id => Ok(None),
+        Some(_) => {
+            let message =
+                "this cluster has another schema registry, so the ids in the records may name other schemas";
+            Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("without_schemas"))
+        }
+    }
+}
+
+/// Applies the restore's first steps to a copy of the metadata.
+fn check_metadata(source: &Source, image: &MetadataImage) -> Result<(), ApiError> {
+    let (_, mut trial) = dry_run(image, &Command::Backup(BackupChange::BeginRestore(source.spec.clone())))?;
+    for target in source.targets() {
+        let step = Command::Backup(BackupChange::Step(source.spec.id, add_topic(&target)));
+        let (_, next) = dry_run(&trial, &step).map_err(|refusal| {
+            let error = ApiError::from(refusal);
+            ApiError { message: format!("topic {}: {}", target.name, error.message), ..error }
+        })?;
+        trial = next;
+    }
+    Ok(())
+}
+
+/// Checks that the brokers can read the point. A whole restore keeps the topics' ids, so no broker may have
+/// earlier logs with these.
+async fn check_brokers(backups: &Backups, source: &Source, image: &MetadataImage) -> Result<(), ApiError> {
+    let keeps_ids = source.targets().iter().any(|target| target.id == target.saved.id);
+    let refused = |message: String| Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    if let Some(down) = image.brokers().find(|broker| broker.fenced && keeps_ids) {
+        return refused(format!("broker {} is down; start it, or unregister it", down.id));
+    }
+    let brokers = Vec::from_iter(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
+    let pings = join_all(brokers.iter().map(|broker| peer::ping(backups, *broker, image.version()))).await;
+    let location = &*source.series.store.location;
+    for (broker, stores) in brokers.into_iter().zip(pings) {
+        if !stores?.read.iter().any(|read| read == location) {
+            return refused(format!(
+                "broker {broker} does not have {location} as --backup or --restore-from"
+            ));
+        }
+    }
+    if keeps_ids {
+        let set_aside = backups.local.set_aside_topics().await;
+        let is_set_aside = |topic: &&SavedTopic| set_aside.contains_key(topic.name.as_str());
+        if let Some(topic) = source.point.topics.iter().find(is_set_aside) {
+            return refused(format!(
+                "the brokers have set aside data of {}, which may be newer; see: thalweg cluster set-aside list",
+                topic.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the store lists every object that the restore reads.
+async fn check_objects(source: &Source) -> Result<(), ApiError> {
+    let sizes = source.series.object_sizes().await.map_err(storage_error)?;
+    let mut needed = Vec::from_iter(source.targets().iter().map(|target| target.saved));
+    needed.extend(
+        [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].iter().filter_map(|name| source.point.internal_topic(name)),
+    );
+    needed.sort_by_key(|topic| topic.name.as_str());
+    needed.dedup_by_key(|topic| topic.id);
+    let mut lost = Vec::new();
+    for topic in needed {
+        for (index, partition) in topic.partitions() {
+            let at = TopicPartition::new(topic.name.clone(), index);
+            lost.extend(source.series.lost(partition, &sizes).map(|(_, error)| (at.clone(), error)));
+        }
+    }
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let mut named =
+        Vec::from_iter(lost.iter().take(MAX_NAMED_LOSSES).map(|(at, error)| format!("{at}, {error}")));
+    if lost.len() > named.len() {
+        named.push(format!("and {} more", lost.len() - named.len()));
+    }
+    let message = format!("point {} has lost records: {}", source.key.id, named.join("; "));
+    Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("objects"))
+}
+
+fn describe(
+    source: &Source,
+    request: &v1::RestoreBackupRequest,
+    warnings: Vec<String>,
+) -> v1::RestoreBackupResponse {
+    let targets = source.targets();
+    let topics = targets.iter().take(MAX_DESCRIBED).map(|target| v1::RestoredTopic {
+        source_name: target.saved.name.to_string(),
+        name: target.name.to_string(),
+        partitions: i32::try_from(target.saved.partitions.len()).unwrap_or(i32::MAX),
+        replication_factor: target.replication_factor,
+        bytes: target.saved.bytes(),
+        is_excluded: target.saved.is_excluded,
+    });
+    v1::RestoreBackupResponse {
+        restore_id: if request.validate_only { 0 } else { source.spec.id },
+        point: Some(listing::describe(&source.series, source.key, &source.point)),
+        topics: topics.collect(),
+        topic_count: count(targets.len()),
+        warnings,
+        is_joined: false,
+    }
+}

@@ -1,0 +1,180 @@
+//! What each broker has done of a restore, and the sum for the cluster.
+
+use crate::{Backups, count, peer};
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use thalweg_backup::ExtentError;
+use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::backup::RestoreEnd;
+use thalweg_core::{LeaderEpoch, PartitionId, TopicId, TopicPartition};
+use thalweg_partition::problems::{ProblemKind, Problems};
+use thalweg_proto::{ApiError, v1};
+
+/// The most failures that a broker remembers, and that a description has.
+const MAX_FAILURES: usize = 100;
+
+/// One leadership of a restored partition.
+pub type Leadership = (TopicId, PartitionId, LeaderEpoch);
+
+/// Why a part of a restore has failed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Failure {
+    pub message: String,
+    /// Whether it lasts until somebody acts.
+    pub is_lasting: bool,
+}
+
+impl Failure {
+    pub fn lasting(message: String) -> Failure {
+        Failure { message, is_lasting: true }
+    }
+
+    pub fn passing(message: String) -> Failure {
+        Failure { message, is_lasting: false }
+    }
+
+    /// The failure of saved records. `at` has the name that their topic has in the point.
+    pub fn of_extent(at: &TopicPartition, error: &ExtentError) -> Failure {
+        Failure { message: format!("{at}, {error}"), is_lasting: error.is_lasting() }
+    }
+}
+
+/// What one broker has done.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct BrokerProgress {
+    /// The partitions whose records are all committed.
+    done: BTreeSet<Leadership>,
+    /// The bytes that each partition has.
+    bytes: BTreeMap<Leadership, u64>,
+    /// The present failures, by what has failed.
+    failures: BTreeMap<String, Failure>,
+}
+
+/// The progress of this broker in one restore.
+pub struct Progress {
+    restore_id: u64,
+    state: Mutex<BrokerProgress>,
+    problems: Arc<Problems>,
+}
+
+impl Progress {
+    pub fn new(restore_id: u64, problems: Arc<Problems>) -> Progress {
+        Progress { restore_id, state: Mutex::default(), problems }
+    }
+
+    pub fn is_done(&self, leadership: Leadership) -> bool {
+        self.state.lock().done.contains(&leadership)
+    }
+
+    pub fn set_done(&self, leadership: Leadership) {
+        self.state.lock().done.insert(leadership);
+    }
+
+    pub fn set_bytes(&self, leadership: Leadership, bytes: u64) {
+        self.state.lock().bytes.insert(leadership, bytes);
+    }
+
+    /// Notes that the work on `subject` has failed, or with `None` that it has not.
+    pub fn report(&self, subject: &str, failure: Option<Failure>) {
+        let failures = &mut self.state.lock().failures;
+        failures.remove(subject);
+        match failure.filter(|_| failures.len() < MAX_FAILURES) {
+            Some(failure) => {
+                if failure.is_lasting {
+                    let message = format!("the restore cannot continue: {}", failure.message);
+                    let remedy = "remove the cause, or run: thalweg backup restore --cancel";
+                    self.problems.set(ProblemKind::Backup, subject, message, remedy);
+                }
+                failures.insert(subject.to_owned(), failure);
+            }
+            None => self.problems.clear(ProblemKind::Backup, subject),
+        }
+    }
+
+    /// The subjects of the present failures.
+    pub fn failed_subjects(&self) -> Vec<String> {
+        self.state.lock().failures.keys().cloned().collect()
+    }
+}
+
+/// What this broker has done of a restore.
+pub fn progress_here(backups: &Backups, restore_id: u64) -> BrokerProgress {
+    let progress = backups.restoring.0.lock().clone().filter(|progress| progress.restore_id == restore_id);
+    progress.map(|progress| progress.state.lock().clone()).unwrap_or_default()
+}
+
+/// Asks all brokers about the restore that runs in `image`. Only what the present leaders have done counts.
+pub async fn of_cluster(
+    backups: &Backups,
+    image: &MetadataImage,
+    restore_id: u64,
+) -> v1::DescribeRestoreResponse {
+    let brokers = Vec::from_iter(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
+    let results =
+        join_all(brokers.iter().map(|broker| peer::restore_progress(backups, *broker, restore_id))).await;
+    let mut failures = BTreeSet::new();
+    let mut of_broker = BTreeMap::new();
+    for (broker, result) in brokers.into_iter().zip(results) {
+        match result {
+            Ok(progress) => {
+                failures.extend(progress.failures.values().cloned());
+                of_broker.insert(broker, progress);
+            }
+            Err(error) => drop(failures.insert(Failure::passing(error.message))),
+        }
+    }
+    let mut response = v1::DescribeRestoreResponse {
+        restore_id,
+        state: v1::BackupRestoreState::Running.into(),
+        ..Default::default()
+    };
+    for topic in image.restoring_topics() {
+        response.partitions += count(topic.partitions.len());
+        for (index, state) in topic.partitions() {
+            if !state.is_online() && failures.len() < MAX_FAILURES {
+                failures.insert(Failure::passing(format!("{}-{index} has no leader", topic.name)));
+            }
+            let Some(progress) = of_broker.get(&state.leader) else { continue };
+            let leadership = (topic.id, index, state.leader_epoch);
+            response.done_partitions += u32::from(progress.done.contains(&leadership));
+            response.done_bytes += progress.bytes.get(&leadership).unwrap_or(&0);
+        }
+    }
+    let mut failures = Vec::from_iter(failures);
+    failures.sort_by_key(|failure| !failure.is_lasting);
+    let failures = failures.into_iter().take(MAX_FAILURES);
+    response.failures =
+        failures.map(|Failure { message, is_lasting }| v1::RestoreFailure { message, is_lasting }).collect();
+    response
+}
+
+/// Serves DescribeRestore.
+pub async fn describe(backups: &Backups) -> Result<v1::DescribeRestoreResponse, ApiError> {
+    let image = backups.current_image().await?;
+    let Some(restore) = &image.backup().restore else { return Ok(v1::DescribeRestoreResponse::default()) };
+    let restore_id = restore.spec.id;
+    let warnings = match &restore.end {
+        None => return Ok(of_cluster(backups, &image, restore_id).await),
+        Some(RestoreEnd::Finished(warnings)) => warnings.clone(),
+        Some(RestoreEnd::Cancelled) => Vec::new(),
+    };
+    Ok(v1::DescribeRestoreResponse {
+        restore_id,
+        state: state(&image).into(),
+        warnings,
+        ..Default::default()
+    })
+}
+
+/// The state of the restore in progress, or else of the last one.
+pub fn state(image: &MetadataImage) -> v1::BackupRestoreState {
+    match image.backup().restore.as_ref().map(|restore| &restore.end) {
+        None => v1::BackupRestoreState::Unspecified,
+        Some(None) => v1::BackupRestoreState::Running,
+        Some(Some(RestoreEnd::Finished(_))) => v1::BackupRestoreState::Finished,
+        Some(Some(RestoreEnd::Cancelled)) => v1::BackupRestoreState::Cancelled,
+    }
+}

@@ -1,0 +1,100 @@
+//! [`Source`]: the point of a restore, and the topics that the restore makes of it.
+
+use super::progress::Failure;
+use crate::Backups;
+use std::collections::BTreeMap;
+use thalweg_backup::transactions::SavedTransactions;
+use thalweg_backup::{Point, PointKey, SavedPartition, SavedTopic, Series, TierError};
+use thalweg_core::metadata::backup::{RestoreScope, RestoreSpec};
+use thalweg_core::metadata::recovery::SKIPPED_EPOCHS;
+use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::{LeaderEpoch, TopicId, TopicName};
+use tokio::sync::OnceCell;
+
+/// A restore with its point.
+pub struct Source {
+    pub spec: RestoreSpec,
+    pub series: Series,
+    pub key: PointKey,
+    pub point: Point,
+    /// The index of each topic in the point.
+    indexes: BTreeMap<TopicId, usize>,
+    transactions: OnceCell<SavedTransactions>,
+}
+
+/// A topic that a restore creates.
+pub struct Target<'a> {
+    pub saved: &'a SavedTopic,
+    pub id: TopicId,
+    pub name: &'a TopicName,
+    pub replication_factor: i32,
+}
+
+impl Source {
+    pub fn new(spec: RestoreSpec, series: Series, key: PointKey, point: Point) -> Source {
+        let indexes = point.topics.iter().enumerate().map(|(index, topic)| (topic.id, index)).collect();
+        Source { spec, series, key, point, indexes, transactions: OnceCell::new() }
+    }
+
+    /// Reads the point from the first store that has it.
+    pub async fn load(backups: &Backups, spec: &RestoreSpec) -> Result<Source, Failure> {
+        let mut failure = Failure::lasting(format!("the object {} does not exist", spec.point));
+        for store in backups.stores().map_err(|error| Failure::lasting(error.message))? {
+            let Some((series, key)) = store.resolve(&spec.point) else { continue };
+            match series.load(key).await {
+                Ok(point) => return Ok(Source::new(spec.clone(), series, key, point)),
+                Err(TierError::Missing(_)) => {}
+                Err(error @ TierError::Unavailable(_)) => failure = Failure::passing(error.to_string()),
+                Err(error) => failure = Failure::lasting(error.to_string()),
+            }
+        }
+        Err(failure)
+    }
+
+    /// The topic that has this id in the point.
+    pub fn saved(&self, id: TopicId) -> Option<&SavedTopic> {
+        self.point.topics.get(*self.indexes.get(&id)?)
+    }
+
+    /// The topics that the restore creates.
+    pub fn targets(&self) -> Vec<Target<'_>> {
+        match &self.spec.scope {
+            RestoreScope::Cluster { except, .. } => {
+                let is_restored = |topic: &&SavedTopic| {
+                    !(except.contains(&topic.id)
+                        || (topic.is_internal && topic.name.as_str() == TRANSACTIONS_TOPIC))
+                };
+                let topics = self.point.topics.iter().filter(is_restored);
+                topics.map(|saved| self.target(saved, saved.id, &saved.name)).collect()
+            }
+            RestoreScope::Topics(chosen) => {
+                let targets =
+                    chosen.iter().map(|one| Some(self.target(self.saved(one.source)?, one.id, &one.name)));
+                targets.flatten().collect()
+            }
+        }
+    }
+
+    fn target<'a>(&self, saved: &'a SavedTopic, id: TopicId, name: &'a TopicName) -> Target<'a> {
+        let spec = &self.spec;
+        let least = if saved.is_internal { spec.min_internal_replicas } else { spec.min_replicas };
+        Target {
+            saved,
+            id,
+            name,
+            replication_factor: saved.replication_factor.max(least).min(spec.max_replicas),
+        }
+    }
+
+    /// The decisions about the point's open transactions. They are read at the first call.
+    pub async fn transactions(&self) -> Result<&SavedTransactions, Failure> {
+        let load = || SavedTransactions::load(&self.series, &self.point);
+        self.transactions.get_or_try_init(load).await.map_err(|(at, error)| Failure::of_extent(&at, &error))
+    }
+}
+
+/// The first leader epoch of a restored partition, which is also that of the batches that the restore adds. It is far
+/// above the saved one, so that a reader of the lost records notices that the log differs.
+pub fn first_epoch(saved: &SavedPartition) -> LeaderEpoch {
+    LeaderEpoch(saved.leader_epoch.get().saturating_add(SKIPPED_EPOCHS))
+}

@@ -1,0 +1,97 @@
+//! Says what differs from the point after a restore, and what the user should do.
+
+use super::choose::first_missing;
+use super::source::{Source, Target};
+use crate::Backups;
+use thalweg_backup::Point;
+use thalweg_core::access::AccessChange;
+use thalweg_core::config::TopicConfig;
+use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::backup::RestoreScope;
+use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC};
+use thalweg_proto::v1;
+
+/// The most topics that one warning names.
+const MAX_NAMED: usize = 5;
+
+/// The warnings of a restore into the cluster with the metadata `image`.
+pub fn warnings(
+    backups: &Backups,
+    source: &Source,
+    request: &v1::RestoreBackupRequest,
+    image: &MetadataImage,
+) -> Vec<String> {
+    let targets = source.targets();
+    let lacks_object_store = |target: &Target<'_>| {
+        backups.engine.replicas.tier().is_none()
+            && TopicConfig::resolve_lossy(&target.saved.overrides).remote_storage_enable
+    };
+    let partial = first_missing(&source.point, request);
+    let mut warnings = vec![
+        partial
+            .map(|lack| format!("the point is partial, so transactions may be incomplete. It lacks {lack}")),
+        of_topics(
+            &targets,
+            |target| target.saved.is_excluded,
+            "no records return, because of backup.enable=false",
+        ),
+        of_topics(
+            &targets,
+            |target| target.replication_factor < target.saved.replication_factor,
+            "there are fewer replicas than at the point",
+        ),
+        of_topics(&targets, lacks_object_store, "tiered, but the brokers have no --object-store"),
+    ];
+    let texts = match &source.spec.scope {
+        RestoreScope::Cluster { with_access, .. } => [
+            of_access(&source.point, image).filter(|_| *with_access),
+            Some("restart all clients afterwards, because the offsets after the point are used again"),
+        ],
+        RestoreScope::Topics(_) => [of_delayed_records(&source.point), of_schemas(source, request, image)],
+    };
+    warnings.extend(texts.map(|text| text.map(str::to_owned)));
+    warnings.into_iter().flatten().collect()
+}
+
+fn of_topics(targets: &[Target<'_>], is_meant: impl Fn(&Target<'_>) -> bool, text: &str) -> Option<String> {
+    let names =
+        Vec::from_iter(targets.iter().filter(|target| is_meant(target)).map(|target| target.name.as_str()));
+    match names.split_at_checked(MAX_NAMED) {
+        _ if names.is_empty() => None,
+        Some((named, more @ [_, ..])) => {
+            Some(format!("{} and {} more: {text}", named.join(", "), more.len()))
+        }
+        _ => Some(format!("{}: {text}", names.join(", "))),
+    }
+}
+
+fn of_access(point: &Point, image: &MetadataImage) -> Option<&'static str> {
+    let has_any = |parts: &[Vec<AccessChange>]| parts.iter().any(|part| !part.is_empty());
+    if has_any(point.access.as_ref()?) {
+        return Some(
+            "users, tokens, rules, roles and quotas are replaced by those of the point. Credentials and \
+             permissions that were revoked since then are valid again",
+        );
+    }
+    has_any(&image.access().parts()).then_some(
+        "the point has no users, tokens, rules, roles or quotas, so those of this cluster are removed",
+    )
+}
+
+fn of_delayed_records(point: &Point) -> Option<&'static str> {
+    (point.internal_topic(DELAYED_TOPIC)?.bytes() > 0)
+        .then_some("delayed records that were waiting for these topics return only with the whole cluster")
+}
+
+fn of_schemas(
+    source: &Source,
+    request: &v1::RestoreBackupRequest,
+    image: &MetadataImage,
+) -> Option<&'static str> {
+    source.point.internal_topic(SCHEMAS_TOPIC)?;
+    let is_foreign = image.cluster_id().is_none_or(|own| *own.0 != source.series.cluster_id);
+    let has_registry = image.topic(SCHEMAS_TOPIC).is_some_and(|topic| !topic.is_restoring());
+    (is_foreign && (has_registry || request.without_schemas)).then_some(
+        "the schemas of the point are not added, so records may name schemas that this cluster lacks",
+    )
+}

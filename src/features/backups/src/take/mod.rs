@@ -1,0 +1,26 @@
+//! Takes restore points. A *cut* is one attempt to note the ends of all logs at one moment.
+
+mod cut;
+mod leader;
+mod point;
+mod schedule;
+mod upload;
+
+pub use leader::{CutId, Cuts, NotedLog, UploadState};
+pub use schedule::{Runs, request, schedule, watch_age};
+pub use upload::UploadPlan;
+
+use std::sync::atomic::AtomicU64;
+use thalweg_core::{PartitionId, TopicId};
+
+/// Names a partition whatever its topic's name is.
+type PartitionKey = (TopicId, PartitionId);
+
+/// What a broker has done for restore points.
+#[derive(Debug, Default)]
+pub struct TakeCounts {
+    /// The bytes of batches that it has uploaded.
+    pub uploaded_bytes: AtomicU64,
+    /// For how long it held commits for the last point, in microseconds.
+    pub last_pause_us: AtomicU64,
+}

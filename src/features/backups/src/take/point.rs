@@ -1,0 +1,274 @@
+//! Takes one restore point: makes a cut, lets the leaders upload, and writes the point.
+
+use super::PartitionKey;
+use super::cut::{self, Cut};
+use super::upload::{UploadPlan, UploadResults};
+use crate::{Backups, peer};
+use futures_util::future::join_all;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use thalweg_backup::increment::{Increment, Uploaded};
+use thalweg_backup::select::storage_error;
+use thalweg_backup::{ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack};
+use thalweg_core::metadata::backup::{BackupChange, RestoreScope};
+use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::{BrokerId, ErrorCode, PartitionId};
+use thalweg_proto::ApiError;
+
+/// The pauses between the attempts to get a complete point. Together they outlast an election.
+const RETRY_PAUSES: [Duration; 4] =
+    [Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+/// The time limit of a step during the hold, in the first attempt. Each further attempt adds as much.
+const STEP_TIME: Duration = Duration::from_millis(200);
+/// How often in a row a broker may fail to report its upload.
+const MAX_FAILED_POLLS: usize = 3;
+
+/// A point that is in the store.
+pub struct Taken {
+    pub series: Series,
+    pub key: PointKey,
+    pub point: Point,
+    /// The longest time for which an attempt has held commits.
+    pub pause: Duration,
+}
+
+/// Takes a point. It is partial if some partitions fail in all attempts. Counts the bytes in `uploaded`.
+pub async fn take(backups: &Backups, uploaded: &AtomicU64) -> Result<Taken, ApiError> {
+    backups.check_level()?;
+    let (own, parent) = find_parent(backups).await?;
+    let after_parent = parent.as_ref().map_or(1, |(key, _)| key.id.0 + 1);
+    let id = PointId(backups.engine.clock.now().as_millis().max(after_parent));
+    let series = match own {
+        Some(series) => series,
+        None => Series { store: backups.store()?.clone(), cluster_id: cluster_id(backups), first: id },
+    };
+    let attempts = Attempts { backups, series: &series, id, uploaded };
+    let parent_point = parent.as_ref().map(|(_, point)| point);
+    let Attempt { mut point, cut, sizes, pause } = attempts.run(parent_point).await?;
+    if let Some(parent) = parent_point {
+        note_gaps(&mut point, parent);
+    }
+    if let Err(error) = repack::repack(&series, id, &mut point, &sizes).await {
+        tracing::warn!(%error, "mostly unused objects of the backup could not be repacked");
+    }
+    let parent = parent.map(|(key, _)| key.id);
+    let key = PointKey { id, parent, time: cut.time, is_complete: point.is_complete() };
+    series.save(key, &point).await.map_err(storage_error)?;
+    if key.is_complete
+        && let Err(error) = backups.change(BackupChange::PointTaken(key.time)).await
+    {
+        tracing::warn!(%error, point = %id, "the restore point is saved, but the metadata does not have its time");
+    }
+    Ok(Taken { series, key, point, pause })
+}
+
+/// Whether a restore of the whole cluster runs. A point would lack all its topics.
+pub fn is_cluster_restoring(image: &MetadataImage) -> bool {
+    image.running_restore().is_some_and(|restore| matches!(restore.spec.scope, RestoreScope::Cluster { .. }))
+}
+
+fn check_not_restoring(image: &MetadataImage) -> Result<(), ApiError> {
+    if is_cluster_restoring(image) {
+        let message = "the cluster is being restored, and takes no restore point until that has ended";
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(())
+}
+
+fn cluster_id(backups: &Backups) -> String {
+    backups.engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default()
+}
+
+/// The series of this history of the cluster, and its newest point.
+async fn find_parent(backups: &Backups) -> Result<(Option<Series>, Option<(PointKey, Point)>), ApiError> {
+    // Another broker may write a point with newer metadata during the first search.
+    for _ in 0..2 {
+        let image = backups.current_image().await?;
+        check_not_restoring(&image)?;
+        if let Some((series, key, point)) =
+            backups.store()?.own_series(&image).await.map_err(storage_error)?
+        {
+            return Ok((Some(series), Some((key, point))));
+        }
+    }
+    Ok((None, None))
+}
+
+/// Notes the records that were deleted before any point could save them.
+fn note_gaps(point: &mut Point, parent: &Point) {
+    let earlier = parent.topics_by_id();
+    for topic in point.topics.iter_mut().filter(|topic| !topic.is_excluded) {
+        let Some(before) = earlier.get(&topic.id).filter(|before| !before.is_excluded) else { continue };
+        for (partition, before) in topic.partitions.iter_mut().zip(&before.partitions) {
+            partition.unsaved_from = (before.end < partition.start).then_some(before.end);
+        }
+    }
+}
+
+/// The attempts to take one point. Each keeps what the earlier ones have uploaded.
+struct Attempts<'a> {
+    backups: &'a Backups,
+    series: &'a Series,
+    id: PointId,
+    uploaded: &'a AtomicU64,
+}
+
+/// The result of the last attempt.
+struct Attempt {
+    point: Point,
+    cut: Cut,
+    sizes: ObjectSizes,
+    pause: Duration,
+}
+
+impl Attempts<'_> {
+    async fn run(&self, parent: Option<&Point>) -> Result<Attempt, ApiError> {
+        let mut earlier = None;
+        let mut pauses = RETRY_PAUSES.into_iter();
+        let mut step_time = STEP_TIME;
+        let mut pause = Duration::ZERO;
+        loop {
+            let cut = cut::cut(self.backups, step_time).await?;
+            check_not_restoring(&cut.before)?;
+            check_not_restoring(&cut.after)?;
+            pause = pause.max(cut.pause);
+            let mut point = self.upload(&cut, earlier.as_ref().or(parent)).await;
+            let sizes = self.series.object_sizes().await.map_err(storage_error)?;
+            self.drop_lost_extents(&mut point, &sizes);
+            let Some(wait) = pauses.next().filter(|_| !point.is_complete()) else {
+                return Ok(Attempt { point, cut, sizes, pause });
+            };
+            tracing::debug!(missing = ?point.missing().next(), "the restore point is not complete yet");
+            tokio::time::sleep(wait).await;
+            earlier = Some(point);
+            step_time += STEP_TIME;
+        }
+    }
+
+    /// Lets the leaders upload what `base` lacks, and returns the point of the cut.
+    async fn upload(&self, cut: &Cut, base: Option<&Point>) -> Point {
+        let base = base.map(Point::topics_by_id).unwrap_or_default();
+        let saved = |topic: &TopicImage, index| base.get(&topic.id).and_then(|saved| saved.partition(index));
+        let topics = cut.topics();
+        // A broker without work gets a plan too, so that its compaction resumes.
+        let mut plans = BTreeMap::from_iter(cut.brokers.iter().map(|broker| (*broker, Vec::new())));
+        let mut increments = BTreeMap::new();
+        for topic in topics.iter().filter(|topic| !is_excluded(topic)) {
+            for (index, _) in topic.partitions() {
+                let Ok((leader, log)) = cut.log(topic, index) else { continue };
+                let increment = Increment::plan(saved(topic, index), log);
+                if increment.needs_upload() {
+                    plans.entry(leader).or_default().push(((topic.id, index), increment.last_kept()));
+                }
+                increments.insert((topic.id, index), increment);
+            }
+        }
+        let uploads =
+            join_all(plans.into_iter().map(|(broker, partitions)| self.upload_at(cut, broker, partitions)));
+        let mut results = BTreeMap::from_iter(uploads.await.into_iter().flatten());
+
+        let mut partition = |topic: &TopicImage, index: PartitionId| {
+            let at = (topic.id, index);
+            let result = match (cut.log(topic, index), increments.remove(&at)) {
+                (Err(reason), _) => Err(reason),
+                (Ok((_, log)), None) => Ok(SavedPartition { end: log.end, ..Default::default() }),
+                (Ok(_), Some(increment)) => complete(increment, results.remove(&at)),
+            };
+            finish_partition(topic, index, result, saved(topic, index))
+        };
+        let topics = topics.iter().map(|topic| SavedTopic {
+            id: topic.id,
+            name: topic.name.clone(),
+            is_internal: topic.internal,
+            overrides: topic.overrides.as_ref().clone(),
+            replication_factor: i32::try_from(topic.replication_factor()).unwrap_or(1),
+            is_excluded: is_excluded(topic),
+            partitions: topic.partitions().map(|(index, _)| partition(topic, index)).collect(),
+        });
+        let image = &cut.after;
+        Point {
+            metadata_version: image.version(),
+            leadership: image.position().leadership,
+            feature_level: image.feature_level(),
+            topics: topics.collect(),
+            access: image.access().restoring().is_none().then(|| image.access().parts()),
+        }
+    }
+
+    /// Runs the upload of one broker to its end.
+    async fn upload_at(
+        &self,
+        cut: &Cut,
+        broker: BrokerId,
+        partitions: Vec<(PartitionKey, Option<thalweg_backup::LastBatch>)>,
+    ) -> UploadResults {
+        let keys = Vec::from_iter(partitions.iter().map(|(at, _)| *at));
+        let cluster_id = self.series.cluster_id.clone();
+        let mut plan = Some(UploadPlan { cluster_id, series: self.series.first, point: self.id, partitions });
+        let mut counted = 0;
+        let mut failed_polls = 0;
+        loop {
+            // After a failed call with the plan, it is not known whether the upload has begun.
+            let may_retry = plan.is_none() && failed_polls < MAX_FAILED_POLLS;
+            match peer::upload(self.backups, broker, cut.id, plan.take()).await {
+                Ok(state) => {
+                    self.uploaded.fetch_add(state.bytes.saturating_sub(counted), Ordering::Relaxed);
+                    counted = state.bytes;
+                    failed_polls = 0;
+                    if let Some(results) = state.results {
+                        return results;
+                    }
+                }
+                Err(_) if may_retry => failed_polls += 1,
+                Err(error) => return keys.into_iter().map(|at| (at, Err(error.message.clone()))).collect(),
+            }
+        }
+    }
+
+    /// Ends each partition before its first extent that the store lacks. The next attempt uploads the rest.
+    fn drop_lost_extents(&self, point: &mut Point, sizes: &ObjectSizes) {
+        for partition in point.partitions_mut() {
+            let lost = self.series.lost(partition, sizes).next();
+            if let Some((index, error)) = lost {
+                tracing::warn!(%error, "an object of the backup is lost; its records are uploaded again");
+                partition.truncate(index);
+                partition.missing = Some(error.to_string());
+            }
+        }
+    }
+}
+
+fn is_excluded(topic: &TopicImage) -> bool {
+    !topic.config.backup_enable
+}
+
+fn complete(
+    increment: Increment,
+    upload: Option<Result<Uploaded, String>>,
+) -> Result<SavedPartition, String> {
+    match upload {
+        None if increment.needs_upload() => Err("its leader has not uploaded it".to_owned()),
+        upload => Ok(increment.complete(upload.transpose()?)),
+    }
+}
+
+/// The partition as the point has it. After a failure, it keeps what was saved `before`.
+fn finish_partition(
+    topic: &TopicImage,
+    index: PartitionId,
+    result: Result<SavedPartition, String>,
+    before: Option<&SavedPartition>,
+) -> SavedPartition {
+    let saved = result.unwrap_or_else(|reason| SavedPartition {
+        missing: Some(reason),
+        unsaved_from: None,
+        ..before.cloned().unwrap_or_default()
+    });
+    let present_epoch = topic.partition(index).map(|state| state.leader_epoch).unwrap_or_default();
+    let leader_epoch = saved.leader_epoch.max(present_epoch);
+    if is_excluded(topic) {
+        return SavedPartition { start: saved.end, end: saved.end, leader_epoch, ..Default::default() };
+    }
+    SavedPartition { leader_epoch, ..saved }
+}

@@ -1,0 +1,222 @@
+//! Decides when points are taken and expired, and reports a point that is too old.
+
+use super::point::{self, Taken, is_cluster_restoring};
+use crate::Backups;
+use crate::peer::LONG_POLL;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use thalweg_backup::{Series, expiry, listing};
+use thalweg_core::metadata::MetadataImage;
+use thalweg_partition::problems::ProblemKind;
+use thalweg_proto::{ApiError, v1};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// After a failure or a partial point, the next attempt comes after one in so many parts of the interval.
+const RETRIES_PER_INTERVAL: u32 = 5;
+/// Health reports a problem when the newest complete point is this many intervals old.
+const LATE_INTERVALS: u32 = 3;
+/// The pause of expiry after the store has refused a deletion. Object Lock does that for days.
+const REFUSED_DELETION_PAUSE: Duration = Duration::from_secs(3600);
+/// The subject of the problem of a late point.
+const SUBJECT: &str = "";
+
+/// The runs of this process, each of which takes one point. A ticket is the number of a run.
+pub struct Runs {
+    /// The number before the first run. It is random, so that a ticket of another process is not valid here.
+    first: u64,
+    state: watch::Sender<RunState>,
+    /// The bytes of the present or last run.
+    uploaded_bytes: AtomicU64,
+}
+
+struct RunState {
+    requested: u64,
+    started: u64,
+    finished: u64,
+    /// The result of the last finished run.
+    result: Option<Result<v1::CreateRestorePointResponse, ApiError>>,
+}
+
+impl Default for Runs {
+    fn default() -> Runs {
+        // JSON numbers are exact up to 2^53.
+        let first = rand::random_range(1..1 << 52);
+        let state = RunState { requested: first, started: first, finished: first, result: None };
+        Runs { first, state: watch::Sender::new(state), uploaded_bytes: AtomicU64::new(0) }
+    }
+}
+
+/// Asks for a run that begins after this call, unless `ticket` names one. Waits a moment for its end.
+pub async fn request(backups: &Backups, ticket: u64) -> Result<v1::CreateRestorePointResponse, ApiError> {
+    let runs = &backups.runs;
+    let mut ticket = ticket;
+    runs.state.send_modify(|state| {
+        if !(runs.first + 1..=state.requested).contains(&ticket) {
+            ticket = state.started + 1;
+            state.requested = ticket;
+        }
+    });
+    let mut state = runs.state.subscribe();
+    let _ = tokio::time::timeout(LONG_POLL, state.wait_for(|state| state.finished >= ticket)).await;
+    let state = state.borrow();
+    match state.result.clone().filter(|_| state.finished >= ticket) {
+        Some(result) => result.map(|response| v1::CreateRestorePointResponse { ticket, ..response }),
+        None => {
+            let has_begun = state.started >= ticket;
+            let uploaded_bytes = if has_begun { runs.uploaded_bytes.load(Ordering::Relaxed) } else { 0 };
+            Ok(v1::CreateRestorePointResponse { ticket, uploaded_bytes, ..Default::default() })
+        }
+    }
+}
+
+/// Takes the requested points, and the scheduled ones while this is the first active broker. Never ends.
+pub async fn schedule(backups: &Backups) {
+    let runs = &backups.runs;
+    let mut requests = runs.state.subscribe();
+    let mut next_attempt = Instant::now();
+    let mut next_expiry = Instant::now();
+    loop {
+        tokio::select! {
+            _ = async { requests.wait_for(|state| state.requested > state.started).await.is_ok() } => {}
+            () = wait_until_due(backups, next_attempt) => {}
+        }
+        runs.uploaded_bytes.store(0, Ordering::Relaxed);
+        runs.state.send_modify(|state| state.started += 1);
+        let taken = point::take(backups, &runs.uploaded_bytes).await;
+        let result = taken.as_ref().map(|taken| response(runs, taken)).map_err(Clone::clone);
+        log(&result);
+        runs.state.send_modify(|state| {
+            state.finished = state.started;
+            state.result = Some(result);
+        });
+        next_attempt = Instant::now() + backups.settings.interval.unwrap_or_default() / RETRIES_PER_INTERVAL;
+        if let Ok(Taken { series, .. }) = taken
+            && Instant::now() >= next_expiry
+            && !expire(backups, &series).await
+        {
+            next_expiry = Instant::now() + REFUSED_DELETION_PAUSE.min(backups.settings.retention);
+        }
+    }
+}
+
+/// The interval, if this broker takes scheduled points now. A new cluster takes none until it has a topic, because
+/// it may be about to be restored.
+fn own_interval(backups: &Backups, image: &MetadataImage) -> Option<Duration> {
+    let interval = backups.settings.interval?;
+    let has_data = image.backup().newest_complete.is_some()
+        || image.topics().any(|topic| !topic.internal && !topic.is_restoring());
+    let is_due = backups.settings.store.is_some() && backups.is_first(image) && !is_cluster_restoring(image);
+    (is_due && has_data).then_some(interval)
+}
+
+/// The age of the newest complete point. `None` if there is none, or if a wrong clock has put it into the future.
+fn age(backups: &Backups, image: &MetadataImage) -> Option<Duration> {
+    let millis = backups.engine.clock.now().millis_since(image.backup().newest_complete?);
+    // The clocks of two brokers differ a little.
+    let is_future = millis < -60_000;
+    (!is_future).then(|| Duration::from_millis(millis.max(0).unsigned_abs()))
+}
+
+async fn wait_until_due(backups: &Backups, not_before: Instant) {
+    tokio::time::sleep_until(not_before).await;
+    loop {
+        let image = backups.wait_for_image(|image| own_interval(backups, image).is_some()).await;
+        let interval = backups.settings.interval.unwrap_or_default();
+        match age(backups, &image) {
+            Some(age) if age < interval => tokio::time::sleep(interval - age).await,
+            _ => return,
+        }
+    }
+}
+
+fn response(runs: &Runs, taken: &Taken) -> v1::CreateRestorePointResponse {
+    v1::CreateRestorePointResponse {
+        point: Some(v1::RestorePoint {
+            is_own: true,
+            ..listing::describe(&taken.series, taken.key, &taken.point)
+        }),
+        ticket: 0,
+        uploaded_bytes: runs.uploaded_bytes.load(Ordering::Relaxed),
+        pause_us: u64::try_from(taken.pause.as_micros()).unwrap_or(u64::MAX),
+    }
+}
+
+fn log(result: &Result<v1::CreateRestorePointResponse, ApiError>) {
+    if let Some(cause) = failure(result) {
+        tracing::warn!(cause, "no complete restore point could be taken");
+    }
+    let Ok(v1::CreateRestorePointResponse { point: Some(point), uploaded_bytes, pause_us, .. }) = result
+    else {
+        return;
+    };
+    tracing::info!(point = point.id, point.is_complete, uploaded_bytes, pause_us, "restore point taken");
+    if let Some(gap) = point.gaps.first() {
+        tracing::warn!(
+            partitions = point.gap_count,
+            gap.topic,
+            gap.partition,
+            gap.first_offset,
+            gap.next_offset,
+            "records were deleted before a restore point could save them"
+        );
+    }
+}
+
+/// Why a run has not given a complete point.
+fn failure(result: &Result<v1::CreateRestorePointResponse, ApiError>) -> Option<String> {
+    match result {
+        Err(error) => Some(error.message.clone()),
+        Ok(response) => {
+            let point = response.point.as_ref()?;
+            let first = point.missing.first()?;
+            let more = match point.missing_count - 1 {
+                0 => String::new(),
+                count => format!(" and {count} more partitions"),
+            };
+            Some(format!("the last point lacks {}{more}: {}", first.name, first.reason))
+        }
+    }
+}
+
+/// Deletes what has expired. Returns false if the store refuses that.
+async fn expire(backups: &Backups, series: &Series) -> bool {
+    // A restore may be reading the oldest point. A single wrong clock must not expire anything.
+    let is_restoring = backups.engine.metadata.image().running_restore().is_some();
+    let Some(now) = backups.engine.clock.range().filter(|_| !is_restoring) else { return true };
+    let retention = i64::try_from(backups.settings.retention.as_millis()).unwrap_or(i64::MAX);
+    match expiry::expire(series, now.earliest.saturating_add_millis(-retention)).await {
+        Ok(()) => true,
+        Err(error) => {
+            tracing::warn!(%error, "expired restore points could not be deleted, and stay for now");
+            !matches!(error, thalweg_backup::TierError::Refused(_))
+        }
+    }
+}
+
+/// Reports a problem while the newest complete point is too old. Never ends.
+pub async fn watch_age(backups: &Backups) {
+    let problems = &backups.engine.problems;
+    loop {
+        backups.wait_for_image(|image| own_interval(backups, image).is_some()).await;
+        let since = Instant::now();
+        loop {
+            let image = backups.engine.metadata.snapshot();
+            let Some(interval) = own_interval(backups, &image) else { break };
+            let cause = backups.runs.state.borrow().result.as_ref().and_then(failure);
+            // After a downtime, the first run has time to end.
+            let is_excused = cause.is_none() && since.elapsed() < interval;
+            if age(backups, &image).unwrap_or_else(|| since.elapsed()) > interval * LATE_INTERVALS
+                && !is_excused
+            {
+                let cause = cause.unwrap_or_else(|| "the upload has not ended yet".to_owned());
+                let message = format!("there is no recent complete restore point: {cause}");
+                problems.set(ProblemKind::Backup, SUBJECT, message, "see docs/runbooks/backup-too-old.md");
+            } else {
+                problems.clear(ProblemKind::Backup, SUBJECT);
+            }
+            tokio::time::sleep((interval / RETRIES_PER_INTERVAL).min(Duration::from_secs(5))).await;
+        }
+        problems.clear(ProblemKind::Backup, SUBJECT);
+    }
+}

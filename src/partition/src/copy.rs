@@ -1,0 +1,107 @@
+//! Copies batches out of a partition and into one, with their offsets, leader epochs and producers.
+
+use crate::read::{is_local, tier};
+use crate::replicas::Partition;
+use crate::{Engine, errors};
+use bytes::Bytes;
+use std::sync::Arc;
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_log::ReadBound;
+use thalweg_proto::ApiError;
+use thalweg_runtime::blocking;
+
+pub use thalweg_log::CleaningLimit;
+
+/// Reads whole batches as they are stored, from the one that contains `from`. This includes markers, empty
+/// batches and uncommitted records. The result is empty only at the log's end.
+///
+/// Errors: `OFFSET_OUT_OF_RANGE`, `STORAGE_ERROR`, `NOT_LEADER` unless this broker leads in `epoch`.
+pub async fn read(
+    partition: &Arc<Partition>,
+    epoch: LeaderEpoch,
+    from: Offset,
+    max_bytes: usize,
+) -> Result<Bytes, ApiError> {
+    let mut read = read_once(partition, from, max_bytes, is_local(partition, from)).await;
+    if read.is_err() && from >= partition.log_start() && !is_local(partition, from) {
+        // The local segment was deleted during the read, or the download has failed.
+        read = read_once(partition, from, max_bytes, false).await;
+    }
+    // After the epoch, the log may have been truncated.
+    check_leads(partition, epoch)?;
+    read
+}
+
+async fn read_once(
+    partition: &Arc<Partition>,
+    from: Offset,
+    max_bytes: usize,
+    is_on_disk: bool,
+) -> Result<Bytes, ApiError> {
+    let log = Arc::clone(partition.log());
+    if !is_on_disk {
+        if from < partition.log_start() {
+            return Err(tier::out_of_range(partition, from));
+        }
+        let end = log.high_watermark();
+        let wanted = thalweg_tier::Read { from, end, max_bytes, whole_first: true, needs_aborted: false };
+        return Ok(tier::read_once(partition, wanted).await?.data);
+    }
+    let read = blocking::run(move || {
+        let read = log.read(from, max_bytes, ReadBound::LogEnd, true);
+        read.map(|read| read.data).map_err(|error| errors::of_read(&error, log.high_watermark()))
+    });
+    read.await.map_err(|error| errors::internal("the records could not be read", error))?
+}
+
+/// Appends batches to a partition that is being restored, as its leader in `epoch`. They must not begin below
+/// the log's end. Checks their checksums and order, but not their producers or the topic's settings.
+///
+/// Errors: `NOT_LEADER`, `CORRUPT_BATCH`, `STORAGE_ERROR`. Some of the batches may then be appended.
+pub async fn append(
+    engine: &Engine,
+    partition: &Arc<Partition>,
+    epoch: LeaderEpoch,
+    batches: Vec<Bytes>,
+) -> Result<(), ApiError> {
+    engine.replicas.room_on_disks().await;
+    check_leads(partition, epoch)?;
+    let log = Arc::clone(partition.log());
+    let now = engine.clock.steady();
+    let appended = blocking::run(move || {
+        let pieces = Vec::from_iter(batches.iter().map(|piece| &piece[..]));
+        log.append_pieces_as_follower(&pieces, epoch, now, now).map_err(|error| errors::of_append(&error))
+    });
+    let appended =
+        appended.await.map_err(|error| errors::internal("the records could not be appended", error))?;
+    partition.appended();
+    appended.map(drop)
+}
+
+/// Waits until the records below `end` are committed.
+///
+/// Errors: `NOT_LEADER` if the epoch ends first.
+pub async fn wait_committed(
+    partition: &Arc<Partition>,
+    epoch: LeaderEpoch,
+    end: Offset,
+) -> Result<(), ApiError> {
+    let (waiter, registration) = partition.new_waiter();
+    loop {
+        registration.acknowledge();
+        let is_committed = partition.log().high_watermark() >= end;
+        check_leads(partition, epoch)?;
+        if is_committed {
+            return Ok(());
+        }
+        waiter.marked().await;
+        waiter.take_ready(&mut Vec::new());
+    }
+}
+
+fn check_leads(partition: &Partition, epoch: LeaderEpoch) -> Result<(), ApiError> {
+    if partition.leading().is_some_and(|role| role.leader_epoch == epoch) {
+        return Ok(());
+    }
+    Err(ApiError::new(ErrorCode::NotLeader, "its leader has changed, or its topic was deleted"))
+}
