@@ -8216,7 +8216,7 @@ pub struct CancelRestoreRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelRestoreResponse {}
 /// The state of a cluster's backups.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupStatus {
     /// Whether the broker that responds has a store to which it can write restore points.
     #[prost(bool, tag = "1")]
@@ -8230,6 +8230,9 @@ pub struct BackupStatus {
     /// The state of the restore in progress, or else of the last one.
     #[prost(enumeration = "BackupRestoreState", tag = "4")]
     pub restore_state: i32,
+    /// The id of the cluster from whose point this whole cluster was restored. Empty if it was not.
+    #[prost(string, tag = "5")]
+    pub restored_from_cluster_id: ::prost::alloc::string::String,
 }
 /// The states of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

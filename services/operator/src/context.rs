@@ -2,7 +2,8 @@
 
 use crate::crd::{Cluster, Topic, User};
 use crate::metrics::{Metrics, Outcome};
-use crate::thalweg::{CallError, Connect};
+use crate::status::StatusReason;
+use crate::thalweg::{CallError, ClusterView, Connect};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::Action;
 use kube::{Client, Resource, ResourceExt};
@@ -66,6 +67,8 @@ pub struct Context<C> {
     pub clusters: Listing<Cluster>,
     /// Counters.
     pub metrics: Arc<Metrics>,
+    /// Whether topics and users wait until their cluster has been restored from a backup.
+    pub awaits_restore: bool,
     failures: Mutex<BTreeMap<String, u32>>,
 }
 
@@ -126,12 +129,32 @@ impl<C: Connect> Context<C> {
         clusters: Listing<Cluster>,
         metrics: Arc<Metrics>,
     ) -> Context<C> {
-        Context { client, connect, pace, topics, users, clusters, metrics, failures: Mutex::default() }
+        Context {
+            client,
+            connect,
+            pace,
+            topics,
+            users,
+            clusters,
+            metrics,
+            awaits_restore: false,
+            failures: Mutex::default(),
+        }
     }
 
     /// Connects to a cluster.
     pub(crate) async fn link(&self, bootstrap: &[String]) -> Result<C::Link, CallError> {
         self.connect.connect(bootstrap).await
+    }
+
+    /// Refuses to change topics and users of a cluster that waits for a restore. A new topic would prevent it.
+    pub(crate) fn check_restored(&self, cluster: &ClusterView) -> Result<(), StatusReason> {
+        if cluster.restored_from.is_some() || !self.awaits_restore {
+            return Ok(());
+        }
+        let message =
+            "the operator runs with --await-restore, and the cluster has not been restored from a backup yet";
+        Err(StatusReason::new("AwaitingRestore", message))
     }
 
     /// Runs a reconciliation, counts its outcome, and returns when the next one is due. Failures are tried

@@ -59,6 +59,8 @@ pub struct OperatorConfig {
     pub pace: ReconcileIntervals,
     /// The lease for leader election. Without one, no other operator may run.
     pub lease: Option<LeaseConfig>,
+    /// Whether topics and users wait until their cluster has been restored from a backup.
+    pub awaits_restore: bool,
 }
 
 /// Why an operator stopped.
@@ -222,7 +224,7 @@ impl<C: Connect> Operator<C> {
             move |set: StatefulSet| clusters_of(&store, &set)
         };
         let clusters = clusters.watches(sets.clone(), watcher::Config::default(), of_set);
-        let context = Arc::new(Context::new(
+        let mut context = Context::new(
             self.client,
             self.connect,
             self.config.pace,
@@ -230,7 +232,9 @@ impl<C: Connect> Operator<C> {
             Arc::new(move || user_store.state()),
             Arc::new(move || cluster_store.state()),
             Arc::clone(&self.metrics),
-        ));
+        );
+        context.awaits_restore = self.config.awaits_restore;
+        let context = Arc::new(context);
         let tasks = Supervisor::new(shutdown.clone());
         if let Some(topics) = unchecked_api {
             let (stop, works) = (shutdown.clone(), self.works);

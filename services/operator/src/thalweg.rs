@@ -63,9 +63,16 @@ pub struct ClusterView {
     pub under_replicated: u32,
     /// The number of partitions without a leader.
     pub offline: u32,
+    /// The id of the cluster from whose backup it was restored.
+    pub restored_from: Option<String>,
 }
 
 impl ClusterView {
+    /// Whether this is the cluster with this id, or was restored from its backup.
+    pub fn continues(&self, id: &str) -> bool {
+        self.id == id || self.restored_from.as_deref() == Some(id)
+    }
+
     /// The broker with this id.
     pub fn broker(&self, id: i32) -> Option<&BrokerView> {
         self.brokers.iter().find(|broker| broker.id == id)
@@ -397,7 +404,9 @@ pub fn cluster_view(found: proto::DescribeClusterResponse) -> ClusterView {
         replicas: broker.replica_count,
         stuck: broker.drain_nowhere_to_go.saturating_add(broker.drain_offline),
     };
+    let backup = found.backup.unwrap_or_default();
     ClusterView {
+        restored_from: Some(backup.restored_from_cluster_id).filter(|id| !id.is_empty()),
         id: found.cluster_id,
         brokers: found.brokers.into_iter().map(broker).collect(),
         controller_leader: found.controller_leader_id,

@@ -85,7 +85,7 @@ impl<C: Connect> Reconciler<'_, C> {
         };
         let answer = self.query_cluster(&set).await;
         if let (Ok(answer), Some(before)) = (&answer, &status.cluster_id)
-            && answer.view.id != *before
+            && !answer.view.continues(before)
         {
             // The answers of another cluster say nothing about the brokers that run here.
             let message = format!(

@@ -121,6 +121,9 @@ async fn sync_topic<C: Connect>(
 ) -> Result<StatusUpdate, CallError> {
     let link = context.link(bootstrap).await?;
     let cluster = link.cluster().await?;
+    if let Err(refusal) = context.check_restored(&cluster) {
+        return Ok(StatusUpdate::refused(refusal));
+    }
     if let Some(other) = older_duplicate(topic, &cluster.id, &(context.topics)()) {
         let why = format!(
             "the Topic {}/{} has the topic {} already: delete one of the two",
@@ -130,8 +133,13 @@ async fn sync_topic<C: Connect>(
         );
         return Ok(StatusUpdate::refused(StatusReason::new("NameTaken", why)));
     }
-    let known = RecordedStatus { topic_id: status.topic_id.clone(), cluster_id: status.cluster_id.clone() };
     let found = link.topic(&wanted.name).await?;
+    // A restore from a backup keeps the ids of topics, but not that of the cluster.
+    let has_own_topic = found.as_ref().is_some_and(|found| status.topic_id.as_ref() == Some(&found.id));
+    if cluster.restored_from.is_some() && (has_own_topic || status.cluster_id == cluster.restored_from) {
+        status.cluster_id = Some(cluster.id.clone());
+    }
+    let known = RecordedStatus { topic_id: status.topic_id.clone(), cluster_id: status.cluster_id.clone() };
     let Decision { plan, changes } = decide(wanted, &known, &cluster.id, alive(&cluster), found.as_ref());
     let pending = changes.iter().take(MAX_PENDING).map(ToString::to_string).collect();
     match plan {

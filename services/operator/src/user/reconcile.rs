@@ -11,7 +11,7 @@ use crate::crd::{
 use crate::metrics::Outcome;
 use crate::resource::{brokers_of, set_finalizer};
 use crate::status::StatusReason;
-use crate::thalweg::{CallError, ClusterApi, Connect, UserView};
+use crate::thalweg::{CallError, ClusterApi, ClusterView, Connect, UserView};
 use kube::api::{Patch, PatchParams};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
@@ -135,7 +135,13 @@ async fn sync_with_cluster<C: Connect>(
     status: &mut UserStatus,
 ) -> Result<(), Stop> {
     let link = context.link(bootstrap).await?;
-    let cluster = link.cluster().await?.id;
+    let view = link.cluster().await?;
+    context.check_restored(&view)?;
+    let found = link.user(&wanted.principal).await?;
+    if is_restored(user, status, &view, &found) {
+        status.cluster_id = Some(view.id.clone());
+    }
+    let cluster = view.id;
     if let Some(before) = status.cluster_id.as_ref().filter(|before| **before != cluster) {
         let why = format!(
             "this resource's user is in cluster {before}, and the reference leads to cluster {cluster}: restore the reference, or \
@@ -148,7 +154,6 @@ async fn sync_with_cluster<C: Connect>(
         let why = format!("the User {other} has {} already: delete one of the two", wanted.principal);
         return Err(StatusReason::new("NameTaken", why).into());
     }
-    let found = link.user(&wanted.principal).await?;
     let is_ours = status.principal.as_deref() == Some(wanted.principal.as_str());
     let plan = decide(wanted, &status.given, is_ours, &found)?;
     if !is_ours || status.given != plan.given_meanwhile {
@@ -162,6 +167,12 @@ async fn sync_with_cluster<C: Connect>(
     apply(&link, &wanted.principal, &plan).await?;
     status.given = plan.given;
     sync_token(user, &link, wanted, &found, secret).await
+}
+
+/// Whether the cluster was restored from a backup of the one in which the resource has had its user.
+fn is_restored(user: &User, status: &UserStatus, cluster: &ClusterView, found: &UserView) -> bool {
+    let has_own_token = !own_tokens(user, found).is_empty();
+    cluster.restored_from.is_some() && (has_own_token || status.cluster_id == cluster.restored_from)
 }
 
 async fn apply<T: ClusterApi>(link: &T, user: &Principal, plan: &Plan) -> Result<(), CallError> {
@@ -241,12 +252,12 @@ async fn delete<C: Connect>(
         brokers_of(&context.client, namespace, &user.spec.cluster_ref, &user.spec.bootstrap).await??;
     let removed = async {
         let link = context.link(&bootstrap).await?;
-        let cluster = link.cluster().await?.id;
-        if status.cluster_id.as_ref() != Some(&cluster) {
-            tracing::warn!(%principal, cluster, "the cluster of a deleted user is gone");
+        let cluster = link.cluster().await?;
+        let found = link.user(&principal).await?;
+        if status.cluster_id.as_ref() != Some(&cluster.id) && !is_restored(user, status, &cluster, &found) {
+            tracing::warn!(%principal, cluster = cluster.id, "the cluster of a deleted user is gone");
             return Ok(());
         }
-        let found = link.user(&principal).await?;
         for id in own_tokens(user, &found) {
             link.delete_token(&id).await?;
         }

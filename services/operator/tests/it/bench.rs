@@ -80,6 +80,11 @@ impl Bench {
         Bench { api, thalweg, context: Arc::new(context) }
     }
 
+    /// Gives the operator the flag `--await-restore`.
+    pub fn await_restore(&mut self) {
+        Arc::get_mut(&mut self.context).unwrap().awaits_restore = true;
+    }
+
     /// Reconciles a topic once and returns its Ready condition.
     pub async fn topic(&self, name: &str) -> Result<Option<Value>, ReconcileError> {
         let object = self.api.get(&topic_path(name)).unwrap();

@@ -63,6 +63,7 @@ async fn an_operator_is_ready_once_it_can_take_part_in_the_election() {
     api.refuse_next("leases", 403);
     for (identity, has_lease) in [("first", true), ("second", true), ("alone", false)] {
         let config = OperatorConfig {
+            awaits_restore: false,
             identity: identity.to_owned(),
             scope: Scope::Namespace(NAMESPACE.to_owned()),
             pace: short_intervals(),

@@ -7,6 +7,7 @@ mod fake_api;
 mod fake_thalweg;
 mod leases;
 mod prepare;
+mod restores;
 mod running;
 mod topics;
 mod users;

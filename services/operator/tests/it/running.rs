@@ -55,6 +55,7 @@ async fn two_operators_in_one_namespace_handle_their_own_topics() {
     }
     let clusters = names.map(|name| {
         let config = OperatorConfig {
+            awaits_restore: false,
             identity: name.to_owned(),
             scope: Scope::Namespace(NAMESPACE.to_owned()),
             pace: short_intervals(),
@@ -81,6 +82,7 @@ async fn an_operator_reacts_to_changes() {
     let thalweg = FakeThalweg::with_brokers(3, 6);
     let shutdown = Shutdown::new();
     let config = OperatorConfig {
+        awaits_restore: false,
         identity: "operator-1".to_owned(),
         scope: Scope::Namespace(NAMESPACE.to_owned()),
         pace: short_intervals(),

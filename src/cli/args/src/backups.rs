@@ -110,6 +110,9 @@ pub struct RestoreArgs {
     /// Succeed without a change if this cluster has finished a restore before. For jobs that may run again
     #[arg(long, env = "THALWEG_RESTORE_ONCE", value_parser = FalseyValueParser::new())]
     pub once: bool,
+    /// First wait until this many brokers are active, so that the topics get all their replicas
+    #[arg(long, env = "THALWEG_AWAIT_BROKERS", value_name = "N", default_value = "1")]
+    pub await_brokers: usize,
     /// End the restore in progress, and delete its unfinished topics
     #[arg(long, env = "THALWEG_RESTORE_CANCEL", value_parser = FalseyValueParser::new(), conflicts_with_all = ["topics", "dry_run", "once"])]
     pub cancel: bool,

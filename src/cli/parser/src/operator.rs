@@ -53,6 +53,10 @@ pub struct OperatorArgs {
     /// After brokers were added, how long no partition may move before the rebalancing counts as complete
     #[arg(long, env = "THALWEG_OPERATOR_QUIET", value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub quiet: Duration,
+    /// Create and change no topic or user in a cluster until it has been restored from a backup. A restore needs an
+    /// empty cluster
+    #[arg(long, env = "THALWEG_OPERATOR_AWAIT_RESTORE", value_parser = clap::builder::BoolishValueParser::new())]
+    pub await_restore: bool,
 }
 
 #[derive(Debug, Subcommand)]

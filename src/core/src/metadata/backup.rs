@@ -19,6 +19,8 @@ pub struct BackupState {
     pub newest_complete: Option<Timestamp>,
     /// The restore in progress, or else the last one.
     pub restore: Option<Arc<Restore>>,
+    /// The id of the cluster from whose point this whole cluster was restored.
+    pub restored_from: Option<String>,
 }
 
 impl BackupState {
@@ -58,6 +60,8 @@ pub struct RestoreSpec {
     pub begun_at: Timestamp,
     /// The key of the restore point.
     pub point: String,
+    /// The id of the cluster that has taken the point.
+    pub source_cluster: String,
     /// The topics.
     pub scope: RestoreScope,
     /// The least number of replicas of an internal topic.

@@ -170,6 +170,7 @@ impl Backups {
                 .map_or(0, |interval| u64::try_from(interval.as_millis()).unwrap_or(u64::MAX)),
             newest_complete_age_ms: image.backup().newest_complete.map(age),
             restore_state: restore::state(&image).into(),
+            restored_from_cluster_id: image.backup().restored_from.clone().unwrap_or_default(),
         }
     }
 

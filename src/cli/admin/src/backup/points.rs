@@ -44,7 +44,8 @@ fn state(point: &RestorePoint) -> &'static str {
 pub fn summary(point: &RestorePoint) -> String {
     let RestorePoint { id, cluster_id, topic_count, .. } = point;
     let (time, size) = (time_text(point), size_text(point.bytes));
-    format!("point {id} of cluster {cluster_id} at {time}: {}, {topic_count} topics, {size}", state(point))
+    let topics = if *topic_count == 1 { "topic" } else { "topics" };
+    format!("point {id} of cluster {cluster_id} at {time}: {}, {topic_count} {topics}, {size}", state(point))
 }
 
 /// A table of points, and below it what each one lacks.

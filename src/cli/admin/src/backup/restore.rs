@@ -34,6 +34,7 @@ pub async fn run(global: &Global, args: RestoreArgs) -> Result<(), CliError> {
     {
         return say(global, "this cluster has finished a restore before");
     }
+    await_brokers(&admin, args.await_brokers).await?;
     let plan = admin.restore_backup(&request).await.map_err(call_error)?;
     if global.output == OutputFormat::Text {
         print_lines(plan_lines(&plan))?;
@@ -72,6 +73,18 @@ fn request(args: &RestoreArgs) -> Result<proto::RestoreBackupRequest, CliError> 
         request.new_names.extend(new_name.map(|name| (topic.to_owned(), name.to_owned())));
     }
     Ok(request)
+}
+
+async fn await_brokers(admin: &Admin, wanted: usize) -> Result<(), CliError> {
+    loop {
+        let cluster = admin.describe_cluster().await.map_err(call_error)?;
+        let active = cluster.brokers.iter().filter(|broker| !broker.fenced).count();
+        if active >= wanted {
+            return Ok(());
+        }
+        eprintln!("waiting for brokers: {active} of {wanted} are active");
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+    }
 }
 
 /// Prints the progress until the restore ends. Returns what it could not restore.

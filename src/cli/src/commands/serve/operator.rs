@@ -86,7 +86,7 @@ fn config(args: OperatorArgs, pace: ReconcileIntervals, own_namespace: &str) -> 
     };
     let lease_namespace = args.lease_namespace.as_deref().unwrap_or(own_namespace);
     let lease = args.leader_election.then(|| LeaseConfig::new(lease_namespace, &args.lease, &identity));
-    OperatorConfig { identity, scope, pace, lease }
+    OperatorConfig { identity, scope, pace, lease, awaits_restore: args.await_restore }
 }
 
 async fn prepare_release(global: &Global, release: &str) -> Result<(), CliError> {

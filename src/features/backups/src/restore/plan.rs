@@ -117,6 +117,7 @@ fn specify(
         request_hash,
         begun_at: backups.engine.clock.now(),
         point: chosen.series.point_path(chosen.key).to_string(),
+        source_cluster: chosen.series.cluster_id.clone(),
         scope,
         min_internal_replicas: request.replication_factor.unwrap_or(number(own_internal)),
         min_replicas: request.replication_factor.unwrap_or(1),
