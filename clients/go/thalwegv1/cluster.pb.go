@@ -98,21 +98,24 @@ const (
 	ProblemKind_PROBLEM_KIND_OBJECT_STORE ProblemKind = 8
 	// Retention waits for a queue that does not read the topic, or that is so far behind that records will be deleted.
 	ProblemKind_PROBLEM_KIND_HELD_RETENTION ProblemKind = 9
+	// The newest complete restore point is too old, or a restore cannot continue.
+	ProblemKind_PROBLEM_KIND_BACKUP ProblemKind = 10
 )
 
 // Enum value maps for ProblemKind.
 var (
 	ProblemKind_name = map[int32]string{
-		0: "PROBLEM_KIND_UNSPECIFIED",
-		1: "PROBLEM_KIND_DAMAGED_DATA",
-		2: "PROBLEM_KIND_DATA_SET_ASIDE",
-		3: "PROBLEM_KIND_FULL_DISK",
-		4: "PROBLEM_KIND_WRONG_CLOCK",
-		5: "PROBLEM_KIND_UNREACHABLE",
-		6: "PROBLEM_KIND_WAITING_PARTITION",
-		7: "PROBLEM_KIND_UNKNOWN_OUTCOME",
-		8: "PROBLEM_KIND_OBJECT_STORE",
-		9: "PROBLEM_KIND_HELD_RETENTION",
+		0:  "PROBLEM_KIND_UNSPECIFIED",
+		1:  "PROBLEM_KIND_DAMAGED_DATA",
+		2:  "PROBLEM_KIND_DATA_SET_ASIDE",
+		3:  "PROBLEM_KIND_FULL_DISK",
+		4:  "PROBLEM_KIND_WRONG_CLOCK",
+		5:  "PROBLEM_KIND_UNREACHABLE",
+		6:  "PROBLEM_KIND_WAITING_PARTITION",
+		7:  "PROBLEM_KIND_UNKNOWN_OUTCOME",
+		8:  "PROBLEM_KIND_OBJECT_STORE",
+		9:  "PROBLEM_KIND_HELD_RETENTION",
+		10: "PROBLEM_KIND_BACKUP",
 	}
 	ProblemKind_value = map[string]int32{
 		"PROBLEM_KIND_UNSPECIFIED":       0,
@@ -125,6 +128,7 @@ var (
 		"PROBLEM_KIND_UNKNOWN_OUTCOME":   7,
 		"PROBLEM_KIND_OBJECT_STORE":      8,
 		"PROBLEM_KIND_HELD_RETENTION":    9,
+		"PROBLEM_KIND_BACKUP":            10,
 	}
 )
 
@@ -228,8 +232,10 @@ type DescribeClusterResponse struct {
 	// Topics that are less durable than the cluster allows or their settings suggest: at most one entry of each
 	// kind. The cluster works anyway. Empty for a caller who may not describe the cluster.
 	DurabilityWarnings []*DurabilityWarning `protobuf:"bytes,15,rep,name=durability_warnings,json=durabilityWarnings,proto3" json:"durability_warnings,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The state of the backups. Absent for a caller who may not describe the cluster.
+	Backup        *BackupStatus `protobuf:"bytes,16,opt,name=backup,proto3" json:"backup,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeClusterResponse) Reset() {
@@ -363,6 +369,13 @@ func (x *DescribeClusterResponse) GetSecurityWarnings() []string {
 func (x *DescribeClusterResponse) GetDurabilityWarnings() []*DurabilityWarning {
 	if x != nil {
 		return x.DurabilityWarnings
+	}
+	return nil
+}
+
+func (x *DescribeClusterResponse) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
 	}
 	return nil
 }
@@ -1743,8 +1756,8 @@ var File_thalweg_v1_cluster_proto protoreflect.FileDescriptor
 const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18thalweg/v1/cluster.proto\x12\n" +
-	"thalweg.v1\x1a\x16thalweg/v1/admin.proto\x1a\x17thalweg/v1/common.proto\"\x18\n" +
-	"\x16DescribeClusterRequest\"\x83\x06\n" +
+	"thalweg.v1\x1a\x16thalweg/v1/admin.proto\x1a\x17thalweg/v1/backup.proto\x1a\x17thalweg/v1/common.proto\"\x18\n" +
+	"\x16DescribeClusterRequest\"\xb5\x06\n" +
 	"\x17DescribeClusterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12,\n" +
@@ -1764,7 +1777,8 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"groupsWait\x12/\n" +
 	"\bproblems\x18\r \x03(\v2\x13.thalweg.v1.ProblemR\bproblems\x12+\n" +
 	"\x11security_warnings\x18\x0e \x03(\tR\x10securityWarnings\x12N\n" +
-	"\x13durability_warnings\x18\x0f \x03(\v2\x1d.thalweg.v1.DurabilityWarningR\x12durabilityWarnings\"\xae\x01\n" +
+	"\x13durability_warnings\x18\x0f \x03(\v2\x1d.thalweg.v1.DurabilityWarningR\x12durabilityWarnings\x120\n" +
+	"\x06backup\x18\x10 \x01(\v2\x18.thalweg.v1.BackupStatusR\x06backup\"\xae\x01\n" +
 	"\x11DurabilityWarning\x12.\n" +
 	"\x04risk\x18\x01 \x01(\x0e2\x1a.thalweg.v1.DurabilityRiskR\x04risk\x12\x1f\n" +
 	"\vtopic_count\x18\x02 \x01(\rR\n" +
@@ -1880,7 +1894,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x0eDurabilityRisk\x12\x1f\n" +
 	"\x1bDURABILITY_RISK_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eDURABILITY_RISK_SINGLE_REPLICA\x10\x01\x12-\n" +
-	")DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xc9\x02\n" +
+	")DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xe2\x02\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n" +
@@ -1891,7 +1905,9 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x1ePROBLEM_KIND_WAITING_PARTITION\x10\x06\x12 \n" +
 	"\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\a\x12\x1d\n" +
 	"\x19PROBLEM_KIND_OBJECT_STORE\x10\b\x12\x1f\n" +
-	"\x1bPROBLEM_KIND_HELD_RETENTION\x10\t2\xba\x03\n" +
+	"\x1bPROBLEM_KIND_HELD_RETENTION\x10\t\x12\x17\n" +
+	"\x13PROBLEM_KIND_BACKUP\x10\n" +
+	"2\xba\x03\n" +
 	"\x0eClusterService\x12Z\n" +
 	"\x0fDescribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n" +
 	"\x0eDescribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n" +
@@ -1936,8 +1952,9 @@ var file_thalweg_v1_cluster_proto_goTypes = []any{
 	(*MetadataResponse)(nil),        // 18: thalweg.v1.MetadataResponse
 	(*WatchMetadataRequest)(nil),    // 19: thalweg.v1.WatchMetadataRequest
 	(*WatchMetadataResponse)(nil),   // 20: thalweg.v1.WatchMetadataResponse
-	(*Error)(nil),                   // 21: thalweg.v1.Error
-	(*DescribeTopicResult)(nil),     // 22: thalweg.v1.DescribeTopicResult
+	(*BackupStatus)(nil),            // 21: thalweg.v1.BackupStatus
+	(*Error)(nil),                   // 22: thalweg.v1.Error
+	(*DescribeTopicResult)(nil),     // 23: thalweg.v1.DescribeTopicResult
 }
 var file_thalweg_v1_cluster_proto_depIdxs = []int32{
 	7,  // 0: thalweg.v1.DescribeClusterResponse.brokers:type_name -> thalweg.v1.Broker
@@ -1946,33 +1963,34 @@ var file_thalweg_v1_cluster_proto_depIdxs = []int32{
 	6,  // 3: thalweg.v1.DescribeClusterResponse.groups_wait:type_name -> thalweg.v1.GroupsWait
 	5,  // 4: thalweg.v1.DescribeClusterResponse.problems:type_name -> thalweg.v1.Problem
 	4,  // 5: thalweg.v1.DescribeClusterResponse.durability_warnings:type_name -> thalweg.v1.DurabilityWarning
-	0,  // 6: thalweg.v1.DurabilityWarning.risk:type_name -> thalweg.v1.DurabilityRisk
-	1,  // 7: thalweg.v1.Problem.kind:type_name -> thalweg.v1.ProblemKind
-	12, // 8: thalweg.v1.DescribeBrokerResponse.log_directories:type_name -> thalweg.v1.LogDirectory
-	5,  // 9: thalweg.v1.DescribeBrokerResponse.problems:type_name -> thalweg.v1.Problem
-	15, // 10: thalweg.v1.DescribeUsageResponse.brokers:type_name -> thalweg.v1.BrokerUsage
-	21, // 11: thalweg.v1.BrokerUsage.error:type_name -> thalweg.v1.Error
-	16, // 12: thalweg.v1.BrokerUsage.topics:type_name -> thalweg.v1.Usage
-	16, // 13: thalweg.v1.BrokerUsage.total:type_name -> thalweg.v1.Usage
-	11, // 14: thalweg.v1.BrokerUsage.broker:type_name -> thalweg.v1.DescribeBrokerResponse
-	7,  // 15: thalweg.v1.MetadataResponse.brokers:type_name -> thalweg.v1.Broker
-	22, // 16: thalweg.v1.MetadataResponse.topics:type_name -> thalweg.v1.DescribeTopicResult
-	18, // 17: thalweg.v1.WatchMetadataResponse.metadata:type_name -> thalweg.v1.MetadataResponse
-	2,  // 18: thalweg.v1.ClusterService.DescribeCluster:input_type -> thalweg.v1.DescribeClusterRequest
-	10, // 19: thalweg.v1.ClusterService.DescribeBroker:input_type -> thalweg.v1.DescribeBrokerRequest
-	13, // 20: thalweg.v1.ClusterService.DescribeUsage:input_type -> thalweg.v1.DescribeUsageRequest
-	17, // 21: thalweg.v1.ClusterService.Metadata:input_type -> thalweg.v1.MetadataRequest
-	19, // 22: thalweg.v1.ClusterService.WatchMetadata:input_type -> thalweg.v1.WatchMetadataRequest
-	3,  // 23: thalweg.v1.ClusterService.DescribeCluster:output_type -> thalweg.v1.DescribeClusterResponse
-	11, // 24: thalweg.v1.ClusterService.DescribeBroker:output_type -> thalweg.v1.DescribeBrokerResponse
-	14, // 25: thalweg.v1.ClusterService.DescribeUsage:output_type -> thalweg.v1.DescribeUsageResponse
-	18, // 26: thalweg.v1.ClusterService.Metadata:output_type -> thalweg.v1.MetadataResponse
-	20, // 27: thalweg.v1.ClusterService.WatchMetadata:output_type -> thalweg.v1.WatchMetadataResponse
-	23, // [23:28] is the sub-list for method output_type
-	18, // [18:23] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	21, // 6: thalweg.v1.DescribeClusterResponse.backup:type_name -> thalweg.v1.BackupStatus
+	0,  // 7: thalweg.v1.DurabilityWarning.risk:type_name -> thalweg.v1.DurabilityRisk
+	1,  // 8: thalweg.v1.Problem.kind:type_name -> thalweg.v1.ProblemKind
+	12, // 9: thalweg.v1.DescribeBrokerResponse.log_directories:type_name -> thalweg.v1.LogDirectory
+	5,  // 10: thalweg.v1.DescribeBrokerResponse.problems:type_name -> thalweg.v1.Problem
+	15, // 11: thalweg.v1.DescribeUsageResponse.brokers:type_name -> thalweg.v1.BrokerUsage
+	22, // 12: thalweg.v1.BrokerUsage.error:type_name -> thalweg.v1.Error
+	16, // 13: thalweg.v1.BrokerUsage.topics:type_name -> thalweg.v1.Usage
+	16, // 14: thalweg.v1.BrokerUsage.total:type_name -> thalweg.v1.Usage
+	11, // 15: thalweg.v1.BrokerUsage.broker:type_name -> thalweg.v1.DescribeBrokerResponse
+	7,  // 16: thalweg.v1.MetadataResponse.brokers:type_name -> thalweg.v1.Broker
+	23, // 17: thalweg.v1.MetadataResponse.topics:type_name -> thalweg.v1.DescribeTopicResult
+	18, // 18: thalweg.v1.WatchMetadataResponse.metadata:type_name -> thalweg.v1.MetadataResponse
+	2,  // 19: thalweg.v1.ClusterService.DescribeCluster:input_type -> thalweg.v1.DescribeClusterRequest
+	10, // 20: thalweg.v1.ClusterService.DescribeBroker:input_type -> thalweg.v1.DescribeBrokerRequest
+	13, // 21: thalweg.v1.ClusterService.DescribeUsage:input_type -> thalweg.v1.DescribeUsageRequest
+	17, // 22: thalweg.v1.ClusterService.Metadata:input_type -> thalweg.v1.MetadataRequest
+	19, // 23: thalweg.v1.ClusterService.WatchMetadata:input_type -> thalweg.v1.WatchMetadataRequest
+	3,  // 24: thalweg.v1.ClusterService.DescribeCluster:output_type -> thalweg.v1.DescribeClusterResponse
+	11, // 25: thalweg.v1.ClusterService.DescribeBroker:output_type -> thalweg.v1.DescribeBrokerResponse
+	14, // 26: thalweg.v1.ClusterService.DescribeUsage:output_type -> thalweg.v1.DescribeUsageResponse
+	18, // 27: thalweg.v1.ClusterService.Metadata:output_type -> thalweg.v1.MetadataResponse
+	20, // 28: thalweg.v1.ClusterService.WatchMetadata:output_type -> thalweg.v1.WatchMetadataResponse
+	24, // [24:29] is the sub-list for method output_type
+	19, // [19:24] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cluster_proto_init() }
@@ -1981,6 +1999,7 @@ func file_thalweg_v1_cluster_proto_init() {
 		return
 	}
 	file_thalweg_v1_admin_proto_init()
+	file_thalweg_v1_backup_proto_init()
 	file_thalweg_v1_common_proto_init()
 	file_thalweg_v1_cluster_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}

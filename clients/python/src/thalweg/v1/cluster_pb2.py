@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from thalweg.v1 import admin_pb2 as thalweg_dot_v1_dot_admin__pb2
+from thalweg.v1 import backup_pb2 as thalweg_dot_v1_dot_backup__pb2
 from thalweg.v1 import common_pb2 as thalweg_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18thalweg/v1/cluster.proto\x12\nthalweg.v1\x1a\x16thalweg/v1/admin.proto\x1a\x17thalweg/v1/common.proto\"\x18\n\x16\x44\x65scribeClusterRequest\"\x99\x04\n\x17\x44\x65scribeClusterResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12#\n\x07\x62rokers\x18\x02 \x03(\x0b\x32\x12.thalweg.v1.Broker\x12+\n\x0b\x63ontrollers\x18\x03 \x03(\x0b\x32\x16.thalweg.v1.Controller\x12\x1c\n\x14\x63ontroller_leader_id\x18\x04 \x01(\x04\x12\x17\n\x0f\x63ontroller_term\x18\x05 \x01(\x04\x12\x18\n\x10metadata_version\x18\x06 \x01(\x04\x12\x13\n\x0btopic_count\x18\x07 \x01(\r\x12\x17\n\x0fpartition_count\x18\x08 \x01(\r\x12#\n\x1bunder_replicated_partitions\x18\t \x01(\r\x12\x1a\n\x12offline_partitions\x18\n \x01(\r\x12-\n\x0c\x63oordinators\x18\x0b \x03(\x0b\x32\x17.thalweg.v1.Coordinator\x12+\n\x0bgroups_wait\x18\x0c \x01(\x0b\x32\x16.thalweg.v1.GroupsWait\x12%\n\x08problems\x18\r \x03(\x0b\x32\x13.thalweg.v1.Problem\x12\x19\n\x11security_warnings\x18\x0e \x03(\t\x12:\n\x13\x64urability_warnings\x18\x0f \x03(\x0b\x32\x1d.thalweg.v1.DurabilityWarning\"\x83\x01\n\x11\x44urabilityWarning\x12(\n\x04risk\x18\x01 \x01(\x0e\x32\x1a.thalweg.v1.DurabilityRisk\x12\x13\n\x0btopic_count\x18\x02 \x01(\r\x12\x0e\n\x06topics\x18\x03 \x03(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"u\n\x07Problem\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.thalweg.v1.ProblemKind\x12\x11\n\tbroker_id\x18\x02 \x01(\x05\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"5\n\nGroupsWait\x12\x0f\n\x07\x62rokers\x18\x01 \x01(\r\x12\x16\n\x0eneeded_brokers\x18\x02 \x01(\r\"\x88\x02\n\x06\x42roker\x12\n\n\x02id\x18\x01 \x01(\x05\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\x0e\n\x06\x66\x65nced\x18\x04 \x01(\x08\x12\r\n\x05\x65poch\x18\x05 \x01(\x03\x12\x10\n\x08stopping\x18\x06 \x01(\x08\x12\x10\n\x08\x64raining\x18\x07 \x01(\x08\x12\x15\n\rreplica_count\x18\x08 \x01(\r\x12\x14\n\x0cleader_count\x18\t \x01(\r\x12\x1b\n\x13\x64rain_nowhere_to_go\x18\n \x01(\r\x12\x15\n\rdrain_offline\x18\x0b \x01(\r\x12\x15\n\rdrain_waiting\x18\x0c \x01(\r\x12\x17\n\x0fkafka_endpoints\x18\r \x03(\t\"\x7f\n\x0b\x43oordinator\x12\n\n\x02id\x18\x01 \x01(\x05\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\x0e\n\x06\x66\x65nced\x18\x04 \x01(\x08\x12\x10\n\x08stopping\x18\x05 \x01(\x08\x12\r\n\x05\x65poch\x18\x06 \x01(\x03\x12\x13\n\x0bshard_count\x18\x07 \x01(\r\"I\n\nController\x12\n\n\x02id\x18\x01 \x01(\x04\x12\r\n\x05voter\x18\x02 \x01(\x08\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x0e\n\x06silent\x18\x04 \x01(\x08\"\x17\n\x15\x44\x65scribeBrokerRequest\"\x95\x02\n\x16\x44\x65scribeBrokerResponse\x12\n\n\x02id\x18\x01 \x01(\x05\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x11\n\tuptime_ms\x18\x03 \x01(\x04\x12\x13\n\x0b\x63pu_seconds\x18\x04 \x01(\x01\x12\x16\n\x0eresident_bytes\x18\x05 \x01(\x04\x12\x17\n\x0fin_flight_bytes\x18\x06 \x01(\x04\x12\x17\n\x0fpartition_count\x18\x07 \x01(\r\x12\x31\n\x0flog_directories\x18\x08 \x03(\x0b\x32\x18.thalweg.v1.LogDirectory\x12\x12\n\nprocess_id\x18\t \x01(\t\x12%\n\x08problems\x18\n \x03(\x0b\x32\x13.thalweg.v1.Problem\"\x96\x01\n\x0cLogDirectory\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\x12\x11\n\tlog_bytes\x18\x04 \x01(\x04\x12\x17\n\x0f\x61vailable_bytes\x18\x05 \x01(\x04\x12\x0f\n\x07\x66\x61ilure\x18\x06 \x01(\t\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x07 \x01(\x04\"?\n\x14\x44\x65scribeUsageRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\x17\n\x0finclude_brokers\x18\x02 \x01(\x08\"A\n\x15\x44\x65scribeUsageResponse\x12(\n\x07\x62rokers\x18\x01 \x03(\x0b\x32\x17.thalweg.v1.BrokerUsage\"\xbb\x01\n\x0b\x42rokerUsage\x12\x11\n\tbroker_id\x18\x01 \x01(\x05\x12 \n\x05\x65rror\x18\x02 \x01(\x0b\x32\x11.thalweg.v1.Error\x12!\n\x06topics\x18\x03 \x03(\x0b\x32\x11.thalweg.v1.Usage\x12 \n\x05total\x18\x04 \x01(\x0b\x32\x11.thalweg.v1.Usage\x12\x32\n\x06\x62roker\x18\x05 \x01(\x0b\x32\".thalweg.v1.DescribeBrokerResponse\"\x91\x02\n\x05Usage\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x16\n\x0eled_partitions\x18\x02 \x01(\r\x12\x11\n\tlog_bytes\x18\x03 \x01(\x04\x12\x0f\n\x07offsets\x18\x04 \x01(\x04\x12\x12\n\nrecords_in\x18\x05 \x01(\x04\x12\x10\n\x08\x62ytes_in\x18\x06 \x01(\x04\x12\x13\n\x0brecords_out\x18\x07 \x01(\x04\x12\x11\n\tbytes_out\x18\x08 \x01(\x04\x12\x14\n\x0cremote_bytes\x18\t \x01(\x04\x12\x18\n\x10upload_lag_bytes\x18\n \x01(\x04\x12\x15\n\rupload_lag_ms\x18\x0b \x01(\x04\x12\x18\n\x0btotal_bytes\x18\x0c \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_total_bytes\"!\n\x0fMetadataRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"\xa5\x01\n\x10MetadataResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12#\n\x07\x62rokers\x18\x03 \x03(\x0b\x32\x12.thalweg.v1.Broker\x12/\n\x06topics\x18\x04 \x03(\x0b\x32\x1f.thalweg.v1.DescribeTopicResult\x12\x16\n\x0emaybe_outdated\x18\x05 \x01(\x08\"&\n\x14WatchMetadataRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"G\n\x15WatchMetadataResponse\x12.\n\x08metadata\x18\x01 \x01(\x0b\x32\x1c.thalweg.v1.MetadataResponse*\x84\x01\n\x0e\x44urabilityRisk\x12\x1f\n\x1b\x44URABILITY_RISK_UNSPECIFIED\x10\x00\x12\"\n\x1e\x44URABILITY_RISK_SINGLE_REPLICA\x10\x01\x12-\n)DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xc9\x02\n\x0bProblemKind\x12\x1c\n\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n\x1bPROBLEM_KIND_DATA_SET_ASIDE\x10\x02\x12\x1a\n\x16PROBLEM_KIND_FULL_DISK\x10\x03\x12\x1c\n\x18PROBLEM_KIND_WRONG_CLOCK\x10\x04\x12\x1c\n\x18PROBLEM_KIND_UNREACHABLE\x10\x05\x12\"\n\x1ePROBLEM_KIND_WAITING_PARTITION\x10\x06\x12 \n\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\x07\x12\x1d\n\x19PROBLEM_KIND_OBJECT_STORE\x10\x08\x12\x1f\n\x1bPROBLEM_KIND_HELD_RETENTION\x10\t2\xba\x03\n\x0e\x43lusterService\x12Z\n\x0f\x44\x65scribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n\x0e\x44\x65scribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n\rDescribeUsage\x12 .thalweg.v1.DescribeUsageRequest\x1a!.thalweg.v1.DescribeUsageResponse\x12\x45\n\x08Metadata\x12\x1b.thalweg.v1.MetadataRequest\x1a\x1c.thalweg.v1.MetadataResponse\x12V\n\rWatchMetadata\x12 .thalweg.v1.WatchMetadataRequest\x1a!.thalweg.v1.WatchMetadataResponse0\x01\x42N\n\x0e\x64\x65v.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18thalweg/v1/cluster.proto\x12\nthalweg.v1\x1a\x16thalweg/v1/admin.proto\x1a\x17thalweg/v1/backup.proto\x1a\x17thalweg/v1/common.proto\"\x18\n\x16\x44\x65scribeClusterRequest\"\xc3\x04\n\x17\x44\x65scribeClusterResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12#\n\x07\x62rokers\x18\x02 \x03(\x0b\x32\x12.thalweg.v1.Broker\x12+\n\x0b\x63ontrollers\x18\x03 \x03(\x0b\x32\x16.thalweg.v1.Controller\x12\x1c\n\x14\x63ontroller_leader_id\x18\x04 \x01(\x04\x12\x17\n\x0f\x63ontroller_term\x18\x05 \x01(\x04\x12\x18\n\x10metadata_version\x18\x06 \x01(\x04\x12\x13\n\x0btopic_count\x18\x07 \x01(\r\x12\x17\n\x0fpartition_count\x18\x08 \x01(\r\x12#\n\x1bunder_replicated_partitions\x18\t \x01(\r\x12\x1a\n\x12offline_partitions\x18\n \x01(\r\x12-\n\x0c\x63oordinators\x18\x0b \x03(\x0b\x32\x17.thalweg.v1.Coordinator\x12+\n\x0bgroups_wait\x18\x0c \x01(\x0b\x32\x16.thalweg.v1.GroupsWait\x12%\n\x08problems\x18\r \x03(\x0b\x32\x13.thalweg.v1.Problem\x12\x19\n\x11security_warnings\x18\x0e \x03(\t\x12:\n\x13\x64urability_warnings\x18\x0f \x03(\x0b\x32\x1d.thalweg.v1.DurabilityWarning\x12(\n\x06\x62\x61\x63kup\x18\x10 \x01(\x0b\x32\x18.thalweg.v1.BackupStatus\"\x83\x01\n\x11\x44urabilityWarning\x12(\n\x04risk\x18\x01 \x01(\x0e\x32\x1a.thalweg.v1.DurabilityRisk\x12\x13\n\x0btopic_count\x18\x02 \x01(\r\x12\x0e\n\x06topics\x18\x03 \x03(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"u\n\x07Problem\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.thalweg.v1.ProblemKind\x12\x11\n\tbroker_id\x18\x02 \x01(\x05\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"5\n\nGroupsWait\x12\x0f\n\x07\x62rokers\x18\x01 \x01(\r\x12\x16\n\x0eneeded_brokers\x18\x02 \x01(\r\"\x88\x02\n\x06\x42roker\x12\n\n\x02id\x18\x01 \x01(\x05\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\x0e\n\x06\x66\x65nced\x18\x04 \x01(\x08\x12\r\n\x05\x65poch\x18\x05 \x01(\x03\x12\x10\n\x08stopping\x18\x06 \x01(\x08\x12\x10\n\x08\x64raining\x18\x07 \x01(\x08\x12\x15\n\rreplica_count\x18\x08 \x01(\r\x12\x14\n\x0cleader_count\x18\t \x01(\r\x12\x1b\n\x13\x64rain_nowhere_to_go\x18\n \x01(\r\x12\x15\n\rdrain_offline\x18\x0b \x01(\r\x12\x15\n\rdrain_waiting\x18\x0c \x01(\r\x12\x17\n\x0fkafka_endpoints\x18\r \x03(\t\"\x7f\n\x0b\x43oordinator\x12\n\n\x02id\x18\x01 \x01(\x05\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\x0e\n\x06\x66\x65nced\x18\x04 \x01(\x08\x12\x10\n\x08stopping\x18\x05 \x01(\x08\x12\r\n\x05\x65poch\x18\x06 \x01(\x03\x12\x13\n\x0bshard_count\x18\x07 \x01(\r\"I\n\nController\x12\n\n\x02id\x18\x01 \x01(\x04\x12\r\n\x05voter\x18\x02 \x01(\x08\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x0e\n\x06silent\x18\x04 \x01(\x08\"\x17\n\x15\x44\x65scribeBrokerRequest\"\x95\x02\n\x16\x44\x65scribeBrokerResponse\x12\n\n\x02id\x18\x01 \x01(\x05\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x11\n\tuptime_ms\x18\x03 \x01(\x04\x12\x13\n\x0b\x63pu_seconds\x18\x04 \x01(\x01\x12\x16\n\x0eresident_bytes\x18\x05 \x01(\x04\x12\x17\n\x0fin_flight_bytes\x18\x06 \x01(\x04\x12\x17\n\x0fpartition_count\x18\x07 \x01(\r\x12\x31\n\x0flog_directories\x18\x08 \x03(\x0b\x32\x18.thalweg.v1.LogDirectory\x12\x12\n\nprocess_id\x18\t \x01(\t\x12%\n\x08problems\x18\n \x03(\x0b\x32\x13.thalweg.v1.Problem\"\x96\x01\n\x0cLogDirectory\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x17\n\x0fpartition_count\x18\x03 \x01(\r\x12\x11\n\tlog_bytes\x18\x04 \x01(\x04\x12\x17\n\x0f\x61vailable_bytes\x18\x05 \x01(\x04\x12\x0f\n\x07\x66\x61ilure\x18\x06 \x01(\t\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x07 \x01(\x04\"?\n\x14\x44\x65scribeUsageRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\x17\n\x0finclude_brokers\x18\x02 \x01(\x08\"A\n\x15\x44\x65scribeUsageResponse\x12(\n\x07\x62rokers\x18\x01 \x03(\x0b\x32\x17.thalweg.v1.BrokerUsage\"\xbb\x01\n\x0b\x42rokerUsage\x12\x11\n\tbroker_id\x18\x01 \x01(\x05\x12 \n\x05\x65rror\x18\x02 \x01(\x0b\x32\x11.thalweg.v1.Error\x12!\n\x06topics\x18\x03 \x03(\x0b\x32\x11.thalweg.v1.Usage\x12 \n\x05total\x18\x04 \x01(\x0b\x32\x11.thalweg.v1.Usage\x12\x32\n\x06\x62roker\x18\x05 \x01(\x0b\x32\".thalweg.v1.DescribeBrokerResponse\"\x91\x02\n\x05Usage\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x16\n\x0eled_partitions\x18\x02 \x01(\r\x12\x11\n\tlog_bytes\x18\x03 \x01(\x04\x12\x0f\n\x07offsets\x18\x04 \x01(\x04\x12\x12\n\nrecords_in\x18\x05 \x01(\x04\x12\x10\n\x08\x62ytes_in\x18\x06 \x01(\x04\x12\x13\n\x0brecords_out\x18\x07 \x01(\x04\x12\x11\n\tbytes_out\x18\x08 \x01(\x04\x12\x14\n\x0cremote_bytes\x18\t \x01(\x04\x12\x18\n\x10upload_lag_bytes\x18\n \x01(\x04\x12\x15\n\rupload_lag_ms\x18\x0b \x01(\x04\x12\x18\n\x0btotal_bytes\x18\x0c \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_total_bytes\"!\n\x0fMetadataRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"\xa5\x01\n\x10MetadataResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12#\n\x07\x62rokers\x18\x03 \x03(\x0b\x32\x12.thalweg.v1.Broker\x12/\n\x06topics\x18\x04 \x03(\x0b\x32\x1f.thalweg.v1.DescribeTopicResult\x12\x16\n\x0emaybe_outdated\x18\x05 \x01(\x08\"&\n\x14WatchMetadataRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"G\n\x15WatchMetadataResponse\x12.\n\x08metadata\x18\x01 \x01(\x0b\x32\x1c.thalweg.v1.MetadataResponse*\x84\x01\n\x0e\x44urabilityRisk\x12\x1f\n\x1b\x44URABILITY_RISK_UNSPECIFIED\x10\x00\x12\"\n\x1e\x44URABILITY_RISK_SINGLE_REPLICA\x10\x01\x12-\n)DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xe2\x02\n\x0bProblemKind\x12\x1c\n\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n\x1bPROBLEM_KIND_DATA_SET_ASIDE\x10\x02\x12\x1a\n\x16PROBLEM_KIND_FULL_DISK\x10\x03\x12\x1c\n\x18PROBLEM_KIND_WRONG_CLOCK\x10\x04\x12\x1c\n\x18PROBLEM_KIND_UNREACHABLE\x10\x05\x12\"\n\x1ePROBLEM_KIND_WAITING_PARTITION\x10\x06\x12 \n\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\x07\x12\x1d\n\x19PROBLEM_KIND_OBJECT_STORE\x10\x08\x12\x1f\n\x1bPROBLEM_KIND_HELD_RETENTION\x10\t\x12\x17\n\x13PROBLEM_KIND_BACKUP\x10\n2\xba\x03\n\x0e\x43lusterService\x12Z\n\x0f\x44\x65scribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n\x0e\x44\x65scribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n\rDescribeUsage\x12 .thalweg.v1.DescribeUsageRequest\x1a!.thalweg.v1.DescribeUsageResponse\x12\x45\n\x08Metadata\x12\x1b.thalweg.v1.MetadataRequest\x1a\x1c.thalweg.v1.MetadataResponse\x12V\n\rWatchMetadata\x12 .thalweg.v1.WatchMetadataRequest\x1a!.thalweg.v1.WatchMetadataResponse0\x01\x42N\n\x0e\x64\x65v.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,48 +35,48 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'thalweg.v1.cluster_pb2', _g
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\016dev.thalweg.v1P\001Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1'
-  _globals['_DURABILITYRISK']._serialized_start=2807
-  _globals['_DURABILITYRISK']._serialized_end=2939
-  _globals['_PROBLEMKIND']._serialized_start=2942
-  _globals['_PROBLEMKIND']._serialized_end=3271
-  _globals['_DESCRIBECLUSTERREQUEST']._serialized_start=89
-  _globals['_DESCRIBECLUSTERREQUEST']._serialized_end=113
-  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_start=116
-  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_end=653
-  _globals['_DURABILITYWARNING']._serialized_start=656
-  _globals['_DURABILITYWARNING']._serialized_end=787
-  _globals['_PROBLEM']._serialized_start=789
-  _globals['_PROBLEM']._serialized_end=906
-  _globals['_GROUPSWAIT']._serialized_start=908
-  _globals['_GROUPSWAIT']._serialized_end=961
-  _globals['_BROKER']._serialized_start=964
-  _globals['_BROKER']._serialized_end=1228
-  _globals['_COORDINATOR']._serialized_start=1230
-  _globals['_COORDINATOR']._serialized_end=1357
-  _globals['_CONTROLLER']._serialized_start=1359
-  _globals['_CONTROLLER']._serialized_end=1432
-  _globals['_DESCRIBEBROKERREQUEST']._serialized_start=1434
-  _globals['_DESCRIBEBROKERREQUEST']._serialized_end=1457
-  _globals['_DESCRIBEBROKERRESPONSE']._serialized_start=1460
-  _globals['_DESCRIBEBROKERRESPONSE']._serialized_end=1737
-  _globals['_LOGDIRECTORY']._serialized_start=1740
-  _globals['_LOGDIRECTORY']._serialized_end=1890
-  _globals['_DESCRIBEUSAGEREQUEST']._serialized_start=1892
-  _globals['_DESCRIBEUSAGEREQUEST']._serialized_end=1955
-  _globals['_DESCRIBEUSAGERESPONSE']._serialized_start=1957
-  _globals['_DESCRIBEUSAGERESPONSE']._serialized_end=2022
-  _globals['_BROKERUSAGE']._serialized_start=2025
-  _globals['_BROKERUSAGE']._serialized_end=2212
-  _globals['_USAGE']._serialized_start=2215
-  _globals['_USAGE']._serialized_end=2488
-  _globals['_METADATAREQUEST']._serialized_start=2490
-  _globals['_METADATAREQUEST']._serialized_end=2523
-  _globals['_METADATARESPONSE']._serialized_start=2526
-  _globals['_METADATARESPONSE']._serialized_end=2691
-  _globals['_WATCHMETADATAREQUEST']._serialized_start=2693
-  _globals['_WATCHMETADATAREQUEST']._serialized_end=2731
-  _globals['_WATCHMETADATARESPONSE']._serialized_start=2733
-  _globals['_WATCHMETADATARESPONSE']._serialized_end=2804
-  _globals['_CLUSTERSERVICE']._serialized_start=3274
-  _globals['_CLUSTERSERVICE']._serialized_end=3716
+  _globals['_DURABILITYRISK']._serialized_start=2874
+  _globals['_DURABILITYRISK']._serialized_end=3006
+  _globals['_PROBLEMKIND']._serialized_start=3009
+  _globals['_PROBLEMKIND']._serialized_end=3363
+  _globals['_DESCRIBECLUSTERREQUEST']._serialized_start=114
+  _globals['_DESCRIBECLUSTERREQUEST']._serialized_end=138
+  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_start=141
+  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_end=720
+  _globals['_DURABILITYWARNING']._serialized_start=723
+  _globals['_DURABILITYWARNING']._serialized_end=854
+  _globals['_PROBLEM']._serialized_start=856
+  _globals['_PROBLEM']._serialized_end=973
+  _globals['_GROUPSWAIT']._serialized_start=975
+  _globals['_GROUPSWAIT']._serialized_end=1028
+  _globals['_BROKER']._serialized_start=1031
+  _globals['_BROKER']._serialized_end=1295
+  _globals['_COORDINATOR']._serialized_start=1297
+  _globals['_COORDINATOR']._serialized_end=1424
+  _globals['_CONTROLLER']._serialized_start=1426
+  _globals['_CONTROLLER']._serialized_end=1499
+  _globals['_DESCRIBEBROKERREQUEST']._serialized_start=1501
+  _globals['_DESCRIBEBROKERREQUEST']._serialized_end=1524
+  _globals['_DESCRIBEBROKERRESPONSE']._serialized_start=1527
+  _globals['_DESCRIBEBROKERRESPONSE']._serialized_end=1804
+  _globals['_LOGDIRECTORY']._serialized_start=1807
+  _globals['_LOGDIRECTORY']._serialized_end=1957
+  _globals['_DESCRIBEUSAGEREQUEST']._serialized_start=1959
+  _globals['_DESCRIBEUSAGEREQUEST']._serialized_end=2022
+  _globals['_DESCRIBEUSAGERESPONSE']._serialized_start=2024
+  _globals['_DESCRIBEUSAGERESPONSE']._serialized_end=2089
+  _globals['_BROKERUSAGE']._serialized_start=2092
+  _globals['_BROKERUSAGE']._serialized_end=2279
+  _globals['_USAGE']._serialized_start=2282
+  _globals['_USAGE']._serialized_end=2555
+  _globals['_METADATAREQUEST']._serialized_start=2557
+  _globals['_METADATAREQUEST']._serialized_end=2590
+  _globals['_METADATARESPONSE']._serialized_start=2593
+  _globals['_METADATARESPONSE']._serialized_end=2758
+  _globals['_WATCHMETADATAREQUEST']._serialized_start=2760
+  _globals['_WATCHMETADATAREQUEST']._serialized_end=2798
+  _globals['_WATCHMETADATARESPONSE']._serialized_start=2800
+  _globals['_WATCHMETADATARESPONSE']._serialized_end=2871
+  _globals['_CLUSTERSERVICE']._serialized_start=3366
+  _globals['_CLUSTERSERVICE']._serialized_end=3808
 # @@protoc_insertion_point(module_scope)

@@ -1,4 +1,5 @@
 from thalweg.v1 import admin_pb2 as _admin_pb2
+from thalweg.v1 import backup_pb2 as _backup_pb2
 from thalweg.v1 import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -26,6 +27,7 @@ class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_KIND_UNKNOWN_OUTCOME: _ClassVar[ProblemKind]
     PROBLEM_KIND_OBJECT_STORE: _ClassVar[ProblemKind]
     PROBLEM_KIND_HELD_RETENTION: _ClassVar[ProblemKind]
+    PROBLEM_KIND_BACKUP: _ClassVar[ProblemKind]
 DURABILITY_RISK_UNSPECIFIED: DurabilityRisk
 DURABILITY_RISK_SINGLE_REPLICA: DurabilityRisk
 DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS: DurabilityRisk
@@ -39,13 +41,14 @@ PROBLEM_KIND_WAITING_PARTITION: ProblemKind
 PROBLEM_KIND_UNKNOWN_OUTCOME: ProblemKind
 PROBLEM_KIND_OBJECT_STORE: ProblemKind
 PROBLEM_KIND_HELD_RETENTION: ProblemKind
+PROBLEM_KIND_BACKUP: ProblemKind
 
 class DescribeClusterRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
-    __slots__ = ("cluster_id", "brokers", "controllers", "controller_leader_id", "controller_term", "metadata_version", "topic_count", "partition_count", "under_replicated_partitions", "offline_partitions", "coordinators", "groups_wait", "problems", "security_warnings", "durability_warnings")
+    __slots__ = ("cluster_id", "brokers", "controllers", "controller_leader_id", "controller_term", "metadata_version", "topic_count", "partition_count", "under_replicated_partitions", "offline_partitions", "coordinators", "groups_wait", "problems", "security_warnings", "durability_warnings", "backup")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
     CONTROLLERS_FIELD_NUMBER: _ClassVar[int]
@@ -61,6 +64,7 @@ class DescribeClusterResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     SECURITY_WARNINGS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
     controllers: _containers.RepeatedCompositeFieldContainer[Controller]
@@ -76,7 +80,8 @@ class DescribeClusterResponse(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[Problem]
     security_warnings: _containers.RepeatedScalarFieldContainer[str]
     durability_warnings: _containers.RepeatedCompositeFieldContainer[DurabilityWarning]
-    def __init__(self, cluster_id: _Optional[str] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., controllers: _Optional[_Iterable[_Union[Controller, _Mapping]]] = ..., controller_leader_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., metadata_version: _Optional[int] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., under_replicated_partitions: _Optional[int] = ..., offline_partitions: _Optional[int] = ..., coordinators: _Optional[_Iterable[_Union[Coordinator, _Mapping]]] = ..., groups_wait: _Optional[_Union[GroupsWait, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., security_warnings: _Optional[_Iterable[str]] = ..., durability_warnings: _Optional[_Iterable[_Union[DurabilityWarning, _Mapping]]] = ...) -> None: ...
+    backup: _backup_pb2.BackupStatus
+    def __init__(self, cluster_id: _Optional[str] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., controllers: _Optional[_Iterable[_Union[Controller, _Mapping]]] = ..., controller_leader_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., metadata_version: _Optional[int] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., under_replicated_partitions: _Optional[int] = ..., offline_partitions: _Optional[int] = ..., coordinators: _Optional[_Iterable[_Union[Coordinator, _Mapping]]] = ..., groups_wait: _Optional[_Union[GroupsWait, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., security_warnings: _Optional[_Iterable[str]] = ..., durability_warnings: _Optional[_Iterable[_Union[DurabilityWarning, _Mapping]]] = ..., backup: _Optional[_Union[_backup_pb2.BackupStatus, _Mapping]] = ...) -> None: ...
 
 class DurabilityWarning(_message.Message):
     __slots__ = ("risk", "topic_count", "topics", "message", "remedy")
