@@ -1,6 +1,7 @@
 // The overview's list of what needs attention, and the views that it links to.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { buildSync } from "esbuild";
 import { audit, browser, button, link, secured, sees, trio, until, visit } from "./browser.js";
 
@@ -15,12 +16,15 @@ const rules = await load("src/attention.ts");
 // The module of the API reads the page's address when it is loaded.
 globalThis.location = new URL(trio.url);
 const { queueFindings } = await load("src/queue.ts");
+const { DescribeClusterResponseSchema, ProblemKind } = await load("gen/cluster_pb.ts");
+const { BackupRestoreState } = await load("gen/backup_pb.ts");
 
 const ALL_WELL = "There is nothing to do.";
 const JOB = JSON.stringify({ type: "record", name: "Job", fields: [{ name: "size", type: "long" }] });
 
 const findings = (page) => page.getByRole("region", { name: "List of findings" });
 const finding = (page, text) => findings(page).getByRole("row").filter({ hasText: text });
+const lastBackup = (page) => page.locator(".stats > div", { hasText: "Last backup" });
 
 // Opens the overview with a clock that can jump. Returns a function that lets rounds pass until a text appears.
 async function watch(page) {
@@ -91,6 +95,61 @@ test("the overview says which check has failed, and recovers", () =>
       assert.equal(await page.locator(".banner.good").count(), 0, method);
       await page.unroute(`**/${method}`);
     }
+  }));
+
+test("the overview shows the age of the newest restore point", () =>
+  visit(trio, "", async (page) => {
+    const says = await watch(page);
+    await says("No restore point yet");
+    trio.run("backup create");
+    await says(/^(just now|\d+ s ago)$/);
+    await sees(lastBackup(page), /just now|ago/);
+  }));
+
+test("the overview shows each state of the backups, and their problems", () =>
+  visit(trio, "", async (page) => {
+    let changes = {};
+    await page.route("**/DescribeCluster", async (route) => {
+      // A gRPC-Web frame has a byte of flags, four bytes of length, and the message.
+      const response = await route.fetch();
+      const body = await response.body();
+      const end = 5 + body.readUInt32BE(1);
+      const { $typeName, ...real } = fromBinary(DescribeClusterResponseSchema, body.subarray(5, end));
+      const changed = create(DescribeClusterResponseSchema, { ...real, ...changes });
+      const message = toBinary(DescribeClusterResponseSchema, changed);
+      const head = Buffer.alloc(5);
+      head.writeUInt32BE(message.length, 1);
+      const contentType = "application/grpc-web+proto";
+      await route.fulfill({ contentType, body: Buffer.concat([head, message, body.subarray(end)]) });
+    });
+    const says = await watch(page);
+    const scheduled = { isEnabled: true, intervalMs: 300_000n };
+    const states = [
+      [{ newestCompleteAgeMs: 1n }, "Backups are off", 0],
+      [{ restoreState: BackupRestoreState.RUNNING }, "A restore is in progress", 0],
+      [{ ...scheduled, restoreState: BackupRestoreState.FINISHED }, "No restore point yet", 0],
+      [{ ...scheduled, newestCompleteAgeMs: 0n }, "just now", 0],
+      [{ ...scheduled, newestCompleteAgeMs: 900_000n }, "15 min ago", 0],
+      [{ isEnabled: true, newestCompleteAgeMs: 172_800_000n }, "2 days ago", 0],
+      [{ ...scheduled, newestCompleteAgeMs: 960_000n }, "16 min ago", 1],
+    ];
+    for (const [backup, text, warnings] of states) {
+      changes = { backup };
+      await says(text);
+      assert.equal(await lastBackup(page).locator(".warning").count(), warnings, text);
+    }
+
+    const message = "there is no recent complete restore point";
+    changes = { ...changes, problems: [{ brokerId: 1, kind: ProblemKind.BACKUP, message, remedy: "see the runbook" }] };
+    await says(`Broker 1: ${message}`);
+    await sees(page.getByRole("row", { name: message }), "see the runbook");
+    await audit(page);
+
+    // An older broker, or a caller who may not describe the cluster.
+    changes = { backup: undefined };
+    await says(ALL_WELL);
+    assert.equal(await lastBackup(page).count(), 0);
+    await page.unrouteAll({ behavior: "ignoreErrors" });
   }));
 
 test("the overview links to dead, waiting and undeliverable records, which are decoded", () =>

@@ -2,11 +2,12 @@
 import type { JSX } from "preact";
 import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
+import { BackupRestoreState, type BackupStatus } from "../../gen/backup_pb.js";
 import type { DescribeClusterResponse, Problem } from "../../gen/cluster_pb.js";
 import { admin, cluster } from "../api.js";
 import { durabilityConcern, gap, type Sight, summarize } from "../attention.js";
-import { bytes, compact, count } from "../format.js";
-import { assess } from "../health.js";
+import { bytes, compact, count, duration } from "../format.js";
+import { assess, type Tone } from "../health.js";
 import { useLoad } from "../load.js";
 import { Caller, describeRight, onCluster, useMay } from "../rights.js";
 import { href } from "../route.js";
@@ -90,6 +91,20 @@ function UnhealthyPartitions(): JSX.Element {
   );
 }
 
+/** A restore point is too old after this many intervals. The alert has the same limit. */
+const LATE_BACKUP_INTERVALS = 3n;
+
+/** The age of the newest complete restore point, or why it is not shown. */
+function backupFigure(backup: BackupStatus): [string, JSX.Element | string, Tone?] {
+  const label = "Last backup";
+  const { newestCompleteAgeMs: ageMs, intervalMs } = backup;
+  if (backup.restoreState === BackupRestoreState.RUNNING) return [label, <small>A restore is in progress</small>];
+  if (!backup.isEnabled) return [label, <small>Backups are off</small>];
+  if (ageMs === undefined) return [label, <small>No restore point yet</small>];
+  const isLate = intervalMs > 0n && ageMs > LATE_BACKUP_INTERVALS * intervalMs;
+  return [label, ageMs < 1000n ? "just now" : `${duration(ageMs)} ago`, isLate ? "warning" : undefined];
+}
+
 function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Report }): JSX.Element {
   const { brokers, offlinePartitions: offline, underReplicatedPartitions: short } = state;
   const running = brokers.filter((broker) => !broker.fenced).length;
@@ -104,6 +119,7 @@ function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Rep
         ["Offline", count(offline), offline > 0 ? "bad" : undefined],
         ["Under-replicated", count(short), short > 0 ? "warning" : undefined],
         ["Stored", usage ? stored : <None key="none" />],
+        ...(state.backup ? [backupFigure(state.backup)] : []),
       ]}
     />
   );
