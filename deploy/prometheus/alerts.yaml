@@ -89,6 +89,17 @@ groups:
           summary: "A segment of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for its upload"
           description: Its records are not in the object store, and they stay on the brokers' disks.
           runbook: docs/runbooks/object-store.md
+      - alert: ThalwegBackupTooOld
+        # The age is absent before the first point. A broker then reports a problem after three intervals, unless the cluster has only internal topics.
+        expr: >-
+          min(thalweg_backup_age_seconds) > 3 * max(thalweg_backup_interval_seconds)
+          or (max(thalweg_broker_problems{kind="backup"}) > 0 unless min(thalweg_backup_age_seconds))
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has no recent complete restore point
+          description: A disaster would now lose more than three intervals of data. `thalweg cluster health` names the cause.
+          runbook: docs/runbooks/backup-too-old.md
       - alert: ThalwegWaitingPartitions
         expr: thalweg_broker_problems{kind="waiting_partition"} > 0
         for: 1m

@@ -174,15 +174,15 @@ STAGES = [
             many_message_ids,
             ["ThalwegMessageIdsNearLimit", "ThalwegMessageIdsRefused", "ThalwegRequestsThrottled kind=write"],
         ),
-        Cause(unmounted_store, ["ThalwegObjectStoreProblem"]),
+        Cause(unmounted_store, ["ThalwegObjectStoreProblem", "ThalwegBackupTooOld"]),
     ],
-    [Cause(stalling_broker, on_each_port("ThalwegSlowProduce"), ["ThalwegSlowFlush"])],
+    [Cause(stalling_broker, on_each_port("ThalwegSlowProduce"), ["ThalwegSlowFlush", "ThalwegBackupTooOld"])],
     [Cause(large_schemas, ["ThalwegSchemaRegistryNearlyFull"])],
     [
         Cause(
             stopped_broker,
             [*on_each_port("ThalwegRequestsFail kind=write"), "ThalwegUnderMinIsrPartitions"],
-            ["ThalwegUnderReplicatedPartitions", "ThalwegIsrFlapping", "ThalwegSlowProduce"],
+            ["ThalwegUnderReplicatedPartitions", "ThalwegIsrFlapping", "ThalwegSlowProduce", "ThalwegBackupTooOld"],
         )
     ],
 ]

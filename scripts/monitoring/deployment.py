@@ -30,7 +30,7 @@ class Deployment:
 
     cluster: servers.Cluster
     http_address: str
-    # The folder that is the object store.
+    # The folder that is the object store, for tiered storage and backups.
     store: Path
     token_file: Path
 
@@ -121,6 +121,8 @@ def start(binary: Path) -> Iterator[Deployment]:
                 f"--admin-token-file={token_file}",
                 f"--object-store={store.as_uri()}",
                 "--object-store-interval=1s",
+                f"--backup={store.as_uri()}",
+                "--backup-interval=10s",
                 f"--max-message-ids={MAX_MESSAGE_IDS}",
                 f"--max-connections-per-address={MAX_CONNECTIONS}",
             ]

@@ -705,3 +705,57 @@ tests:
               description: Retention, a trim or compaction has deleted them before a worker finished them. They are lost for this queue.
               runbook: docs/runbooks/queues.md
       - {eval_time: 46m, alertname: ThalwegQueueRecordsExpire}
+  - name: restore points fail for half an hour
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_backup_age_seconds{node="1"}', values: '0+60x29 0x10'}
+      - {series: 'thalweg_backup_age_seconds{node="2"}', values: '0+60x29 0x10'}
+      - {series: 'thalweg_backup_interval_seconds{node="1"}', values: '300x40'}
+      - {series: 'thalweg_backup_interval_seconds{node="2"}', values: '300x40'}
+      - {series: 'thalweg_broker_problems{node="1",kind="backup"}', values: '0x15 1x13 0x10'}
+    alert_rule_test:
+      - {eval_time: 17m, alertname: ThalwegBackupTooOld}
+      - eval_time: 18m
+        alertname: ThalwegBackupTooOld
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The cluster has no recent complete restore point
+              description: A disaster would now lose more than three intervals of data. `thalweg cluster health` names the cause.
+              runbook: docs/runbooks/backup-too-old.md
+      - {eval_time: 30m, alertname: ThalwegBackupTooOld}
+  - name: a broker with old metadata reports an old restore point
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_backup_age_seconds{node="1"}', values: '60x40'}
+      - {series: 'thalweg_backup_age_seconds{node="2"}', values: '0+60x40'}
+      - {series: 'thalweg_backup_interval_seconds{node="1"}', values: '300x40'}
+      - {series: 'thalweg_backup_interval_seconds{node="2"}', values: '300x40'}
+    alert_rule_test:
+      - {eval_time: 40m, alertname: ThalwegBackupTooOld}
+  - name: restore points have no schedule
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_backup_age_seconds{node="1"}', values: '86400+60x40'}
+      - {series: 'thalweg_broker_problems{node="1",kind="backup"}', values: '0x40'}
+    alert_rule_test:
+      - {eval_time: 40m, alertname: ThalwegBackupTooOld}
+  - name: a new cluster has no topics for two hours, and then its first restore point fails
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_backup_interval_seconds{node="1"}', values: '300x160'}
+      - {series: 'thalweg_backup_interval_seconds{node="2"}', values: '300x160'}
+      - {series: 'thalweg_broker_problems{node="1",kind="backup"}', values: '0x134 1x14 0x10'}
+      - {series: 'thalweg_broker_problems{node="2",kind="backup"}', values: '0x160'}
+      - {series: 'thalweg_backup_age_seconds{node="1"}', values: '_x150 0+60x10'}
+    alert_rule_test:
+      - {eval_time: 136m, alertname: ThalwegBackupTooOld}
+      - eval_time: 137m
+        alertname: ThalwegBackupTooOld
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The cluster has no recent complete restore point
+              description: A disaster would now lose more than three intervals of data. `thalweg cluster health` names the cause.
+              runbook: docs/runbooks/backup-too-old.md
+      - {eval_time: 150m, alertname: ThalwegBackupTooOld}
