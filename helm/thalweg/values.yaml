@@ -241,7 +241,8 @@ broker:
     allowedOrigins: []
     # -- Path under which an Ingress serves them, if it does not remove that path.
     pathPrefix: ""
-  # -- The object store in which topics with remote.storage.enable keep their old records.
+  # -- The object store in which topics with remote.storage.enable keep their old records. credentialsSecret,
+  # caSecret and egress also apply to the stores in broker.backup, even if url is empty.
   objectStore:
     # -- Its URL: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Empty: no store.
     url: ""
@@ -255,6 +256,17 @@ broker:
     egress: []
     # -- Whether new topics use the store, unless they are compacted or say otherwise.
     byDefault: false
+  # -- Backups: see docs/guides/disaster-recovery.md. The credentials, CA and egress rules for their stores are
+  # in broker.objectStore.
+  backup:
+    # -- URL of the object store for restore points, in the format of broker.objectStore.url. Empty: no backups.
+    url: ""
+    # -- Time between two restore points. 0s: only `thalweg backup create` takes them. Empty: 5m.
+    interval: ""
+    # -- How far back a restore can go. The newest complete point never expires. Empty: 7d.
+    retention: ""
+    # -- URL of a further store with restore points, such as another cluster's. It is only read.
+    restoreFrom: ""
   # -- A ServiceAccount for the brokers alone, so that no other pod has their cloud identity.
   serviceAccount:
     # -- Whether to create it.
@@ -548,6 +560,25 @@ prepare:
   serviceAccountName: ""
   # -- Time limit of the Job, in seconds.
   timeoutSeconds: 240
+  # -- Additional labels of the pod.
+  podLabels: {}
+  # -- Additional annotations of the pod.
+  podAnnotations: {}
+
+# -- A Job that restores the whole cluster from broker.backup.url or broker.backup.restoreFrom. The cluster must
+# have no topics. The Job runs after each installation and upgrade, but restores only once. It runs on the same
+# nodes as the controllers.
+restore:
+  # -- Whether to run it. The operator then creates no topics or users until the restore has finished.
+  enabled: false
+  # -- Restore the newest complete point up to this time, such as "2027-03-01T09:00:00Z". Empty: the newest.
+  time: ""
+  # -- Restore the point with this id instead, as `thalweg backup list` shows it.
+  point: ""
+  # -- Use only the points of the cluster with this id. Needed if the stores have points of several clusters.
+  fromCluster: ""
+  # -- Whether to leave out the users, tokens, ACLs, roles and quotas of the point.
+  withoutAccess: false
   # -- Additional labels of the pod.
   podLabels: {}
   # -- Additional annotations of the pod.

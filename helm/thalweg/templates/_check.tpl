@@ -103,14 +103,44 @@
 {{- $wrong = append $wrong "a port in broker.kafka is also another port of the broker: choose different ones" -}}
 {{- end -}}
 {{- $store := .Values.broker.objectStore | default dict -}}
-{{- if and (not $store.url) (or $store.credentialsSecret $store.caSecret $store.egress $store.byDefault) -}}
-{{- $wrong = append $wrong "broker.objectStore has values but no store: set broker.objectStore.url" -}}
+{{- $backup := .Values.broker.backup | default dict -}}
+{{- $urls := compact (list $store.url $backup.url $backup.restoreFrom) -}}
+{{- $hasBucket := false -}}
+{{- $hasS3 := false -}}
+{{- range $urls -}}
+{{- $hasBucket = or $hasBucket (not (hasPrefix "file:" .)) -}}
+{{- $hasS3 = or $hasS3 (hasPrefix "s3" .) -}}
 {{- end -}}
-{{- if and $store.url .Values.networkPolicy.egress.restricted (not (or $store.egress .Values.networkPolicy.egress.extra)) -}}
+{{- if and (not $urls) (or $store.credentialsSecret $store.caSecret $store.egress) -}}
+{{- $wrong = append $wrong "broker.objectStore has values but no store: set broker.objectStore.url or broker.backup.url" -}}
+{{- end -}}
+{{- if and $store.byDefault (not $store.url) -}}
+{{- $wrong = append $wrong "broker.objectStore has values but no store for tiered storage: set broker.objectStore.url, or turn off byDefault" -}}
+{{- end -}}
+{{- if and $hasBucket .Values.networkPolicy.egress.restricted (not (or $store.egress .Values.networkPolicy.egress.extra)) -}}
 {{- $wrong = append $wrong "the brokers cannot reach the object store: allow it in broker.objectStore.egress, and also the token service of a workload identity (see docs/guides/object-stores.md)" -}}
 {{- end -}}
-{{- if and $store.caSecret $store.url (not (hasPrefix "s3" $store.url)) -}}
+{{- if and $store.caSecret $urls (not $hasS3) -}}
 {{- $wrong = append $wrong "broker.objectStore.caSecret is only for s3://: set SSL_CERT_FILE in broker.extraEnv" -}}
+{{- end -}}
+{{- if and (not $backup.url) (or $backup.interval $backup.retention) -}}
+{{- $wrong = append $wrong "broker.backup has an interval or a retention but no store: set broker.backup.url" -}}
+{{- end -}}
+{{- $restore := .Values.restore | default dict -}}
+{{- if $restore.enabled -}}
+{{- if not (or $backup.url $backup.restoreFrom) -}}
+{{- $wrong = append $wrong "restore.enabled needs the store that has the backup: set broker.backup.url, or broker.backup.restoreFrom to only read it" -}}
+{{- end -}}
+{{- if and $restore.time $restore.point -}}
+{{- $wrong = append $wrong "restore.time and restore.point are both set: keep one" -}}
+{{- end -}}
+{{- if and $restore.time (not (regexMatch "^[0-9]{4}-[0-9]{2}-[0-9]{2}" $restore.time)) -}}
+{{- $wrong = append $wrong (printf "restore.time is %q, but each retry of the Job must choose the same point: write a date and time, such as 2027-03-01T09:00:00Z" $restore.time) -}}
+{{- end -}}
+{{- /* Helm reads the numbers of a values file as floats, which are exact below 2^53. */ -}}
+{{- if and (kindIs "float64" $restore.point) (ge $restore.point 9007199254740992.0) -}}
+{{- $wrong = append $wrong "restore.point is a number that Helm rounds: put it in quotes" -}}
+{{- end -}}
 {{- end -}}
 {{- $account := .Values.broker.serviceAccount | default dict -}}
 {{- if and $account.annotations (not $account.create) -}}

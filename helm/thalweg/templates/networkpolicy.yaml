@@ -78,7 +78,7 @@ spec:
         {{- end }}
       {{- with $policy.clients }}
       from:
-        # Thalweg's own pods: other brokers, and the pod of `helm test`.
+        # Thalweg's own pods: other brokers, the Jobs, and the pod of `helm test`.
         - podSelector:
             matchLabels:
               {{- include "thalweg.selector" $ | nindent 14 }}

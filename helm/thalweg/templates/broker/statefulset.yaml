@@ -3,6 +3,7 @@
 {{- $kafka := include "thalweg.kafka" . | fromJson }}
 {{- $http := include "thalweg.http" . | fromJson }}
 {{- $store := $spec.objectStore | default dict }}
+{{- $backup := $spec.backup | default dict }}
 {{- if $kafka.external }}{{ $_ := set $kind "settings" (append $kind.settings $kafka) }}{{ end }}
 {{- $domain := include "thalweg.podDomain" (dict "root" . "kind" "broker") }}
 {{- $file := ternary "$(POD_NAME).toml" "broker.toml" $spec.external.enabled }}
@@ -158,6 +159,22 @@ spec:
             {{- if $store.byDefault }}
             - name: THALWEG_REMOTE_STORAGE_BY_DEFAULT
               value: "true"
+            {{- end }}
+            {{- with $backup.url }}
+            - name: THALWEG_BACKUP
+              value: {{ quote . }}
+            {{- end }}
+            {{- with $backup.interval }}
+            - name: THALWEG_BACKUP_INTERVAL
+              value: {{ quote . }}
+            {{- end }}
+            {{- with $backup.retention }}
+            - name: THALWEG_BACKUP_RETENTION
+              value: {{ quote . }}
+            {{- end }}
+            {{- with $backup.restoreFrom }}
+            - name: THALWEG_RESTORE_FROM
+              value: {{ quote . }}
             {{- end }}
             - name: THALWEG_CONTROLLERS
               value: {{ include "thalweg.controllers" . }}

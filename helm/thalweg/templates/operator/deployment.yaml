@@ -40,6 +40,10 @@ spec:
               value: $(POD_NAME)
             - name: THALWEG_OPERATOR_LEASE
               value: {{ include "thalweg.operatorLease" . }}
+            {{- if (.Values.restore | default dict).enabled }}
+            - name: THALWEG_OPERATOR_AWAIT_RESTORE
+              value: "true"
+            {{- end }}
             {{- if not .Values.metrics.enabled }}
             # The probes have no other port to use.
             - name: THALWEG_METRICS_LISTEN

@@ -1,0 +1,2 @@
+# says: set broker.objectStore.url or broker.backup.url
+broker: {objectStore: {credentialsSecret: bucket-keys}}
