@@ -4,6 +4,7 @@ mod agreement;
 mod answers;
 mod audit;
 mod authority;
+mod backups;
 mod certificates;
 mod commands;
 mod connections;

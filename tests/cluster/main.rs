@@ -22,6 +22,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access_control;
+mod backups;
 mod bad_input;
 mod changing_topics;
 mod cli_contract;

@@ -1,46 +1,14 @@
 //! Deleted topics: the grace period, `topic undelete` and the purge.
 
 use crate::harness::{
-    Api, Cli, Cluster, Dev, Setup, SmallDisk, Transactional, batch, copy_folder, eventually,
+    Api, Cluster, Commands, Dev, Setup, SmallDisk, Transactional, batch, copy_folder, eventually,
 };
 use crate::transactions::lost_outcomes::await_committed;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const READ_ALL: &str = "consume t --from-beginning --until-end";
-
-/// Runs commands that are given as one line.
-trait Commands {
-    fn command(&self, line: &str) -> Cli;
-
-    #[track_caller]
-    fn ok(&self, line: &str) -> String {
-        self.command(line).run().ok().text()
-    }
-
-    #[track_caller]
-    fn write(&self, arguments: &str, records: &str) {
-        self.command(&format!("produce {arguments}")).input(records).run().ok();
-    }
-
-    #[track_caller]
-    fn deleted(&self) -> Vec<Value> {
-        serde_json::from_str(&self.ok("topic list --deleted -o json")).unwrap()
-    }
-}
-
-impl Commands for Dev {
-    fn command(&self, line: &str) -> Cli {
-        self.cli(&Vec::from_iter(line.split(' ')))
-    }
-}
-
-impl Commands for Cluster {
-    fn command(&self, line: &str) -> Cli {
-        self.cli_at(1, &Vec::from_iter(line.split(' ')))
-    }
-}
 
 /// The folders of all topics with the name "t", including deleted ones.
 fn folders(data_dir: &Path) -> Vec<PathBuf> {

@@ -629,6 +629,9 @@ pub struct SetAsideTopic {
     /// The partitions that the broker has.
     #[prost(message, repeated, tag = "7")]
     pub partitions: ::prost::alloc::vec::Vec<SetAsidePartition>,
+    /// Whether its restore from a backup had not ended. Only valid if known_at is set.
+    #[prost(bool, tag = "8")]
+    pub is_restoring: bool,
 }
 /// A partition that was set aside.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

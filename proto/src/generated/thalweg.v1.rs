@@ -8126,6 +8126,9 @@ pub struct RestoreBackupRequest {
     /// Checks the request and describes the restore, but changes nothing.
     #[prost(bool, tag = "11")]
     pub validate_only: bool,
+    /// Whether groups and queues are left out, so that the restore does not read the saved `__consumer_offsets`.
+    #[prost(bool, tag = "12")]
+    pub without_groups: bool,
 }
 /// The plan of a restore.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8170,6 +8173,9 @@ pub struct RestoredTopic {
     /// Whether it has `backup.enable=false`, and so returns without records.
     #[prost(bool, tag = "6")]
     pub is_excluded: bool,
+    /// Its id in the point.
+    #[prost(string, tag = "7")]
+    pub source_id: ::prost::alloc::string::String,
 }
 /// Asks for the state of the restore.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

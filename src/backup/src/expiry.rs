@@ -65,3 +65,31 @@ async fn remove_inherited(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The ids of the expired points. Each point's time is its id, and a negative id stands for a partial point.
+    fn expired_ids(ids: &[i64], cutoff: i64) -> Vec<i64> {
+        let key = |id: &i64| PointKey {
+            id: PointId(id.abs()),
+            parent: None,
+            time: Timestamp(id.abs()),
+            is_complete: *id > 0,
+        };
+        expired(&Vec::from_iter(ids.iter().map(key)), Timestamp(cutoff)).iter().map(|key| key.id.0).collect()
+    }
+
+    #[test]
+    fn the_point_that_covers_the_cutoff_stays() {
+        assert_eq!(expired_ids(&[1, 2, -3, 5, 6], 4), [1, 3]);
+    }
+
+    #[test]
+    fn the_newest_complete_point_stays_however_old_it_is() {
+        assert_eq!(expired_ids(&[1, 2, -3, -4], 100), [1, 3]);
+        assert_eq!(expired_ids(&[1], 100), [0; 0]);
+        assert_eq!(expired_ids(&[], 100), [0; 0]);
+    }
+}

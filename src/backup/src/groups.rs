@@ -47,6 +47,8 @@ pub struct SavedReader {
     pub is_queue: bool,
     /// Its offsets.
     pub offsets: Vec<SavedOffset>,
+    /// The first dead job of a queue in each partition that has any.
+    pub first_dead: Vec<(PartitionId, Offset)>,
 }
 
 impl SavedShard {
@@ -127,11 +129,13 @@ impl SavedShard {
             id: id.clone(),
             is_queue: false,
             offsets: offsets_of_group(group, topic),
+            first_dead: Vec::new(),
         });
         let queues = self.queues.iter().map(|(id, queue)| SavedReader {
             id: id.clone(),
             is_queue: true,
             offsets: offsets_of_queue(queue, topic),
+            first_dead: first_dead(queue, topic),
         });
         groups.chain(queues).filter(|reader| !reader.offsets.is_empty()).collect()
     }
@@ -205,6 +209,14 @@ fn offsets_of_queue(queue: &Queue, topic: &SavedTopic) -> Vec<SavedOffset> {
         let start = queue.summary(TopicIdPartition { topic: topic.id, partition })?.start?;
         let offset = Offset(start).min(saved.end);
         Some(SavedOffset { partition, offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() })
+    };
+    topic.partitions().filter_map(of_partition).collect()
+}
+
+fn first_dead(queue: &Queue, topic: &SavedTopic) -> Vec<(PartitionId, Offset)> {
+    let of_partition = |(partition, _)| {
+        let first = queue.dead(TopicIdPartition { topic: topic.id, partition }, 0).next()?;
+        Some((partition, Offset(first.offsets.start)))
     };
     topic.partitions().filter_map(of_partition).collect()
 }

@@ -81,3 +81,20 @@ impl ObjectId {
         (id.to_string() == name).then_some(id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_names_that_brokers_write_are_read() {
+        let name = "1700000000002-1700000000001-1700000000003-partial";
+        assert_eq!(PointKey::parse(name).unwrap().to_string(), name);
+        for other in ["", "2-1-3-partial", &format!("{name}#1"), &name.replace("partial", "copy")] {
+            assert_eq!(PointKey::parse(other), None, "{other}");
+        }
+        let name = "1700000000002-00000000000000ff";
+        assert_eq!(ObjectId::parse(name), Some(ObjectId { point: PointId(1_700_000_000_002), random: 255 }));
+        assert_eq!(ObjectId::parse("1700000000002-ff"), None);
+    }
+}

@@ -61,7 +61,13 @@ pub struct SavedPartition {
     pub leader_epoch: LeaderEpoch,
     /// Its batches, without gaps between the extents. The first extent can begin before `start`.
     pub extents: Vec<Extent>,
-    /// Why the partition ends before the moment of the point.
+    /// Whether any record has had a message id.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_message_ids: bool,
+    /// The message ids of the records below `start`, while they still count (ADR 59). Each id is a record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub id_extents: Vec<Extent>,
+    /// Why the partition lacks records that it had at the moment of the point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
     /// The end of the partition in the parent point, if the records from there to `start` are in neither point.
@@ -161,8 +167,14 @@ impl SavedPartition {
         self.extents.iter().map(|extent| u64::from(extent.len)).sum()
     }
 
-    /// Keeps only the first `count` extents.
+    /// The extents with its batches, and then those with message ids.
+    pub fn all_extents(&self) -> impl Iterator<Item = &Extent> {
+        self.extents.iter().chain(&self.id_extents)
+    }
+
+    /// Keeps only the first `count` of [`all_extents`](Self::all_extents).
     pub fn truncate(&mut self, count: usize) {
+        self.id_extents.truncate(count.saturating_sub(self.extents.len()));
         self.extents.truncate(count);
         self.end = self.extents.last().map_or(self.start, |last| last.last.end);
     }
@@ -171,13 +183,14 @@ impl SavedPartition {
         let mut next = self.first_offset();
         let starts_in_range = Offset::ZERO <= next && next <= self.start && self.start <= self.end;
         for extent in &self.extents {
-            let has_valid_size = (1..=MAX_BYTES).contains(&(extent.len as usize));
-            if extent.base != next || extent.last.end <= next || !has_valid_size {
+            if extent.base != next || extent.last.end <= next {
                 return false;
             }
             next = extent.last.end;
         }
-        starts_in_range && next == self.end && self.leader_epoch.get() >= 0
+        let has_valid_sizes =
+            self.all_extents().all(|extent| (1..=MAX_BYTES).contains(&(extent.len as usize)));
+        starts_in_range && has_valid_sizes && next == self.end && self.leader_epoch.get() >= 0
     }
 }
 
@@ -197,7 +210,7 @@ impl SavedTopic {
         self.partitions.iter().map(SavedPartition::bytes).sum()
     }
 
-    /// The name of each partition that ends before the moment of the point, and the cause.
+    /// The name of each partition that lacks records, and the cause.
     pub fn missing(&self) -> impl Iterator<Item = (String, &str)> {
         let name = |index| format!("{}-{index}", self.name);
         self.partitions().filter_map(move |(index, saved)| Some((name(index), saved.missing.as_deref()?)))
@@ -244,7 +257,7 @@ impl Point {
 
     /// All extents.
     pub fn extents(&self) -> impl Iterator<Item = &Extent> {
-        self.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.extents)
+        self.topics.iter().flat_map(|topic| &topic.partitions).flat_map(SavedPartition::all_extents)
     }
 
     /// All partitions.

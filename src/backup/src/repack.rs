@@ -32,7 +32,7 @@ pub async fn repack(
     let mut repacked = point.clone();
     let mut writer = ObjectWriter::new(series.clone(), id);
     for partition in repacked.partitions_mut() {
-        for extent in &mut partition.extents {
+        for extent in partition.extents.iter_mut().chain(&mut partition.id_extents) {
             let range = extent.position as usize..extent.position as usize + extent.len as usize;
             // A damaged extent stays where it is, so that a verification names it.
             let is_intact = |content: &&Bytes| {

@@ -222,7 +222,7 @@ impl Series {
         partition: &'a SavedPartition,
         sizes: &'a ObjectSizes,
     ) -> impl Iterator<Item = (usize, ExtentError)> + 'a {
-        partition.extents.iter().enumerate().filter_map(|(index, extent)| {
+        partition.all_extents().enumerate().filter_map(|(index, extent)| {
             let cause = match sizes.get(&extent.object) {
                 None => TierError::Missing(self.object_path(extent.object)),
                 Some(size) if *size < extent.object_bytes() => return Some((index, self.damaged(extent))),

@@ -22,9 +22,10 @@ pub async fn verify(
     let mut checked = 0;
     for topic in &point.topics {
         for (index, partition) in topic.partitions() {
-            for extent in &partition.extents {
+            for (place, extent) in partition.all_extents().enumerate() {
+                let has_ids = place >= partition.extents.len();
                 let error = match reads.next().await.expect("there is one read for each extent") {
-                    Ok((_, bytes)) if has_its_batches(extent, &bytes) => None,
+                    Ok((_, bytes)) if has_ids || has_its_batches(extent, &bytes) => None,
                     Ok(_) => Some(series.damaged(extent)),
                     Err(error) if error.is_lasting() => Some(error),
                     Err(error) => return Err(error.cause),

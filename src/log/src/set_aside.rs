@@ -54,6 +54,8 @@ pub struct KnownTopic {
     pub known_at: MetadataVersion,
     /// Whether the topic is internal to the cluster.
     pub internal: bool,
+    /// Whether its restore from a backup had not ended, so that records may be missing.
+    pub is_restoring: bool,
     /// The number of its partitions.
     pub partitions: u32,
     /// The replicas of this partition.
@@ -132,6 +134,7 @@ impl Note {
             let replicas: Vec<String> = topic.replicas.iter().map(BrokerId::to_string).collect();
             add("known.at", &topic.known_at);
             add("internal", &topic.internal);
+            add("restoring", &topic.is_restoring);
             add("partitions", &topic.partitions);
             add("replicas", &replicas.join(","));
             for (key, value) in &topic.overrides {
@@ -173,6 +176,7 @@ impl Note {
                 Some(KnownTopic {
                     known_at: MetadataVersion(values.number("known.at")?),
                     internal: values.number("internal")?,
+                    is_restoring: values.number("restoring").unwrap_or(false),
                     partitions: values.number("partitions")?,
                     replicas: ids.collect::<Result<_, _>>().map_err(|_| illegal("replicas", replicas))?,
                     overrides: values.with_prefix(CONFIG),
@@ -199,6 +203,7 @@ mod tests {
             topic: Some(KnownTopic {
                 known_at: MetadataVersion(130),
                 internal: false,
+                is_restoring: true,
                 partitions: 6,
                 replicas: vec![BrokerId(2), BrokerId(1)],
                 overrides: [

@@ -4,9 +4,10 @@ use crate::read::{is_local, tier};
 use crate::replicas::Partition;
 use crate::{Engine, errors};
 use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
-use thalweg_log::ReadBound;
+use thalweg_log::{ReadBound, StoredId};
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
 
@@ -52,6 +53,41 @@ async fn read_once(
         read.map(|read| read.data).map_err(|error| errors::of_read(&error, log.high_watermark()))
     });
     read.await.map_err(|error| errors::internal("the records could not be read", error))?
+}
+
+/// Reads the first message ids among the offsets of deleted records. Returns them encoded, and the offset at which
+/// the next read begins.
+pub async fn read_message_ids(
+    partition: &Partition,
+    offsets: Range<Offset>,
+) -> Result<(Bytes, Offset), ApiError> {
+    let log = Arc::clone(partition.log());
+    let failed = |error: &dyn std::fmt::Display| {
+        ApiError::new(ErrorCode::StorageError, format!("its message ids cannot be read: {error}"))
+    };
+    let page = blocking::run(move || log.read_message_ids(offsets)).await;
+    let page = page.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+    Ok((StoredId::encode_all(&page.ids), page.next))
+}
+
+/// Tells a replica that is being restored that its records up to `end` may have message ids. Gives it those of
+/// deleted records, as [`read_message_ids`] has encoded them.
+pub async fn restore_message_ids(
+    partition: &Partition,
+    end: Offset,
+    deleted: &[Bytes],
+) -> Result<(), ApiError> {
+    let failed = |error: &dyn std::fmt::Display| {
+        ApiError::new(ErrorCode::StorageError, format!("its message ids cannot be restored: {error}"))
+    };
+    let ids = StoredId::decode_all(&deleted.concat()).ok_or_else(|| failed(&"they are damaged"))?;
+    let log = Arc::clone(partition.log());
+    let epoch = partition.role().leader_epoch;
+    let restored = blocking::run(move || {
+        log.expect_message_ids(end)?;
+        log.restore_deleted_ids(ids, epoch)
+    });
+    restored.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
 }
 
 /// Appends batches to a partition that is being restored, as its leader in `epoch`. They must not begin below

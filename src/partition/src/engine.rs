@@ -138,8 +138,7 @@ impl Engine {
             .with_field("partition");
         };
         if found.is_restoring() {
-            let message = format!("topic \"{topic}\" is being restored from a backup; retry");
-            return ApiError::new(ErrorCode::LeaderNotAvailable, message);
+            return crate::errors::being_restored(topic);
         }
         if state.leader == BrokerId::NONE {
             let message = format!("partition {topic}-{partition} has no leader at the moment; retry");

@@ -113,6 +113,14 @@ pub fn internal(what: &'static str, cause: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorCode::Internal, format!("{what}; the broker's log says more"))
 }
 
+/// The topic is hidden until its restore has ended.
+pub fn being_restored(topic: &str) -> ApiError {
+    ApiError::new(
+        ErrorCode::LeaderNotAvailable,
+        format!("topic \"{topic}\" is being restored from a backup; retry"),
+    )
+}
+
 /// The topic does not exist.
 pub fn unknown_topic(topic: &str) -> ApiError {
     // Do not repeat a caller's text without a limit.

@@ -4,6 +4,7 @@
 //! must succeed with them. Without any one of them, it must fail, name that permission and change nothing.
 
 mod access;
+mod backups;
 mod cluster;
 mod effect;
 mod groups;
@@ -29,7 +30,7 @@ use trial::Trial;
 type Job = (&'static str, fn(&Trial));
 
 /// The areas whose jobs need only a running server.
-const EVERYDAY: [&[Job]; 8] = [
+const EVERYDAY: [&[Job]; 9] = [
     records::JOBS,
     topics::JOBS,
     groups::JOBS,
@@ -38,6 +39,7 @@ const EVERYDAY: [&[Job]; 8] = [
     schemas::JOBS,
     cluster::VIEWS,
     access::JOBS,
+    backups::JOBS,
 ];
 
 /// Runs the areas concurrently, and the jobs of each area in order. Continues after a failure, to report all wrong rows.

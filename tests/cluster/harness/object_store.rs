@@ -121,6 +121,16 @@ impl Store {
         own.iter().chain(&self.keys).map(|(name, value)| ((*name).to_owned(), value.clone())).collect()
     }
 
+    /// The credentials, as environment variables.
+    pub fn credentials(&self) -> Vec<(&'static str, String)> {
+        self.keys.clone()
+    }
+
+    /// The folder of [`Store::folder`].
+    pub fn path(&self) -> &Path {
+        self.home.path()
+    }
+
     /// Adds a variable to [`variables`](Store::variables), or replaces a credential.
     pub fn set_variable(&mut self, name: &'static str, value: &str) {
         self.keys.retain(|(own, _)| *own != name);
@@ -141,13 +151,18 @@ impl Store {
 
     /// The files of a folder's objects with this extension, in order.
     pub fn objects(&self, extension: &str) -> Vec<PathBuf> {
+        self.files(|path| path.extension().is_some_and(|own| own == extension))
+    }
+
+    /// The files of a folder's objects that meet a condition, in order.
+    pub fn files(&self, is_wanted: impl Fn(&Path) -> bool) -> Vec<PathBuf> {
         let (mut found, mut folders) = (Vec::new(), vec![self.home.path().to_owned()]);
         while let Some(folder) = folders.pop() {
             // Brokers delete empty folders.
             for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
                 if path.is_dir() {
                     folders.push(path);
-                } else if path.extension().is_some_and(|own| own == extension) {
+                } else if is_wanted(&path) {
                     found.push(path);
                 }
             }

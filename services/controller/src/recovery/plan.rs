@@ -81,6 +81,13 @@ pub fn plan_restore(
         return Err(ApiError::new(ErrorCode::UnknownTopic, "no broker has data of this topic"));
     };
     let name = &newest.name;
+    if newest.is_restoring && !without_missing {
+        let message = format!(
+            "topic \"{name}\" was being restored from a backup, and may lack records: delete its data and repeat that \
+             restore, or restore the topic without its missing parts"
+        );
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
     let refuse = |message: String| {
         let advice =
             "start the brokers that have it; if they are gone for good, restore the topic without them";
@@ -210,6 +217,7 @@ mod tests {
             name: TopicName::new("t").unwrap(),
             internal: false,
             overrides: [("retention.ms".to_owned(), known_at.to_string())].into(),
+            is_restoring: false,
             partition_count: if known_at > 0 { 2 } else { 0 },
             known_at: MetadataVersion(known_at),
             partitions: partitions.iter().map(partition).collect(),

@@ -38,6 +38,8 @@ pub struct SetAsideTopic {
     pub name: TopicName,
     /// Whether it is an internal topic.
     pub internal: bool,
+    /// Whether its restore from a backup had not ended.
+    pub is_restoring: bool,
     /// The topic's configuration overrides.
     pub overrides: Overrides,
     /// The number of partitions; 0 if it is not known.
@@ -131,6 +133,7 @@ fn aside_topic(topic: wire::SetAsideTopic) -> Result<SetAsideTopic, ApiError> {
     Ok(SetAsideTopic {
         id: topic_id(&topic.topic_id)?,
         internal: topic.internal,
+        is_restoring: topic.is_restoring,
         overrides: BTreeMap::from_iter(topic.overrides),
         partition_count,
         known_at: MetadataVersion(topic.known_at),

@@ -4,6 +4,7 @@ use super::call::{CallId, Now, Output, Rules};
 use super::topics::ImageTopics;
 use super::{Shard, wire};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use thalweg_core::group::classic::ClassicGroup;
 use thalweg_core::group::{Change, Committer, Group, GroupId};
 use thalweg_core::metadata::command::Refusal;
@@ -35,7 +36,12 @@ impl Shard {
             let partition = offset.partition;
             let mut result = v1::CommitResult { topic: offset.topic.clone(), partition, error: None };
             let topic = topics.image().topic(&offset.topic);
-            if topic.is_some_and(|topic| self.waits(self.group(&group), topic, partition, topics).is_some()) {
+            let is_wanted = |topic: &Arc<TopicImage>| {
+                let state = self.group(&group);
+                self.waits(state, topic, partition, topics).is_some()
+                    && !has_restored_offset(state, topic, partition)
+            };
+            if topic.is_some_and(is_wanted) {
                 let by = Committer::Outside;
                 match self.commit_one(&group, &by, offset, (Rules::Own, None), &mut new, topics, now) {
                     Ok((_, change)) => changes.push(change),
@@ -128,4 +134,11 @@ impl Shard {
         let has_offset = committed.is_some_and(|offset| offset.is_of(topic.id));
         (wait == OffsetsWait::Restore || !has_offset).then_some(wait)
     }
+}
+
+/// Whether a restore from a backup has given the group its offset before. The topic's id is new, so no earlier offset
+/// has it. If the controllers were restored to a moment during the restore, the group may have read on since.
+fn has_restored_offset(group: &Group, topic: &TopicImage, partition: i32) -> bool {
+    let committed = group.offsets.get(&(topic.name.clone(), PartitionId(partition)));
+    topic.is_restoring() && committed.is_some_and(|offset| offset.topic == Some(topic.id))
 }

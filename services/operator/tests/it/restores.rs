@@ -18,9 +18,8 @@ async fn reasons(bench: &Bench) -> [String; 2] {
     conditions.map(|condition| status_and_reason(&condition.unwrap().unwrap()).1.to_owned())
 }
 
-/// Bug 16 of other backup tools: <https://github.com/strimzi/strimzi-kafka-operator/issues/2775>.
 #[tokio::test]
-async fn restored_topics_and_users_are_neither_created_before_nor_deleted_afterwards() {
+async fn b16_restored_topics_and_users_are_neither_created_before_nor_deleted_afterwards() {
     let bench = bench().await;
     assert_eq!(reasons(&bench).await, ["InSync"; 2]);
     let (topics, users) = {

@@ -119,10 +119,10 @@ fn hint(error: &ApiError) -> Option<&'static str> {
              and the operator first, because they can create topics"
         }
         (_, "restore") => {
-            "repeat its command to wait for it, or end it with: thalweg backup restore --cancel"
+            "repeat its command with this --point to wait for it, or end it with: thalweg backup restore --cancel"
         }
         (_, "objects") => {
-            "bring the objects back, choose another point, or leave these topics out with --except"
+            "bring the objects back, choose another point, or leave these parts out with --except or --without-groups"
         }
         (_, "without_schemas") => "restore the records anyway with --without-schemas",
         (_, "replication_factor") => {

@@ -101,6 +101,9 @@ pub struct RestoreArgs {
     /// Keep this cluster's users, tokens, ACLs, roles and quotas, instead of restoring those of the point
     #[arg(long, env = "THALWEG_WITHOUT_ACCESS", value_parser = FalseyValueParser::new(), conflicts_with = "topics")]
     pub without_access: bool,
+    /// Leave out group offsets and queues, for example because their objects are damaged
+    #[arg(long, env = "THALWEG_WITHOUT_GROUPS", value_parser = FalseyValueParser::new())]
+    pub without_groups: bool,
     /// Restore topics of another cluster without its schemas. The ids in the records may then name other schemas
     #[arg(long, env = "THALWEG_WITHOUT_SCHEMAS", value_parser = FalseyValueParser::new())]
     pub without_schemas: bool,

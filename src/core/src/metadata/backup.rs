@@ -56,6 +56,8 @@ pub struct RestoreSpec {
     pub id: u64,
     /// A hash of the user's request. A repeated request joins the restore.
     pub request_hash: u64,
+    /// The hash of a request that names the point, and is the same otherwise.
+    pub resolved_hash: u64,
     /// When it was requested.
     pub begun_at: Timestamp,
     /// The key of the restore point.
@@ -64,6 +66,8 @@ pub struct RestoreSpec {
     pub source_cluster: String,
     /// The topics.
     pub scope: RestoreScope,
+    /// Whether groups and queues are restored.
+    pub with_groups: bool,
     /// The least number of replicas of an internal topic.
     pub min_internal_replicas: i32,
     /// The least number of replicas of every topic.
@@ -104,6 +108,8 @@ pub struct Restoring {
     pub source: TopicId,
     /// The offset at which each partition's log begins.
     pub first_offsets: Vec<Offset>,
+    /// The first leader epoch of each partition. No saved batch has a higher one.
+    pub first_epochs: Vec<LeaderEpoch>,
 }
 
 /// See [`Command::Backup`](super::Command::Backup).
@@ -126,8 +132,6 @@ pub enum RestoreStep {
         topic: CreateTopic,
         /// Its source.
         restoring: Restoring,
-        /// The first leader epoch of each partition. No saved batch has a higher one.
-        leader_epochs: Vec<LeaderEpoch>,
     },
     /// Adds a part of the access data. Part 0 first removes the present data.
     AddAccess {
@@ -156,6 +160,11 @@ impl TopicImage {
     /// The offset at which an empty log of a partition begins, while the topic is being restored.
     pub fn first_restored_offset(&self, partition: PartitionId) -> Option<Offset> {
         self.restoring.as_ref()?.first_offsets.get(usize::try_from(partition.get()).ok()?).copied()
+    }
+
+    /// The highest leader epoch of a partition's restored batches, while the topic is being restored.
+    pub fn first_restored_epoch(&self, partition: PartitionId) -> Option<LeaderEpoch> {
+        self.restoring.as_ref()?.first_epochs.get(usize::try_from(partition.get()).ok()?).copied()
     }
 }
 

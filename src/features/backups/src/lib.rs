@@ -26,7 +26,7 @@ use thalweg_cluster_logs::{CallFuture, LocalBroker};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::backup::BackupChange;
 use thalweg_core::metadata::features::BACKUP_LEVEL;
-use thalweg_core::{BrokerId, ErrorCode};
+use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicId};
 use thalweg_partition::Engine;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
@@ -34,6 +34,9 @@ use tokio::time::Instant;
 
 /// The time limit of a change of the metadata.
 const CHANGE_TIME: Duration = Duration::from_secs(15);
+
+/// Names a partition whatever its topic's name is.
+type PartitionKey = (TopicId, PartitionId);
 
 /// The stores and the schedule of a broker's backups.
 #[derive(Debug, Clone, Default)]

@@ -88,6 +88,7 @@ async fn append(
     let batch = BatchRef { header: check_crc(&request.batch).map_err(of_batch)?, bytes: &request.batch };
     let header = &batch.header;
     let (topic_id, config) = match delays.engine.metadata.image().topic(&request.topic) {
+        Some(topic) if topic.is_restoring() => return Err(errors::being_restored(&request.topic)),
         Some(topic) if topic.id.0 == *request.topic_id => (topic.id, Arc::clone(&topic.config)),
         Some(_) => return Err(errors::another_topic(&request.topic)),
         None => return Err(errors::unknown_topic(&request.topic)),

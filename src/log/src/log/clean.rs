@@ -61,6 +61,11 @@ impl Log {
         (at != NEVER_CLEANED).then_some(Offset(at))
     }
 
+    /// An offset from which on this replica has compacted nothing, also in a round that has not ended.
+    pub fn compacted_end(&self) -> Offset {
+        Offset(self.swapped_end.load(Ordering::Acquire)).max(self.cleaned_offset().unwrap_or_default())
+    }
+
     /// Bytes of closed segments that were not cleaned yet. Reads no file.
     pub fn dirty_bytes(&self) -> u64 {
         let (segments, cleaned) = (self.segments(), self.cleaned_offset());
@@ -293,6 +298,7 @@ impl Log {
             new.note_snapshot(old.last().and_then(|last| last.snapshot()));
             let mut segments = self.segments().to_vec();
             summaries::note_closed(&new, segments[at + old.len()].base(), appender.epochs.epochs());
+            self.swapped_end.fetch_max(segments[at + old.len()].base().get(), Ordering::AcqRel);
             segments.splice(at..at + old.len(), [Arc::new(new)]);
             // Remembered positions in the old file are not valid in the new one. Reads notice the new
             // generation and start again.

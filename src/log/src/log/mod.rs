@@ -152,6 +152,8 @@ pub struct Log {
     deleted_ids: deleted_ids::DeletedIds,
     cut: cut::CutRecords,
     tier: tier::TierProgress,
+    /// The end of the last segment that compaction has replaced since the log was opened.
+    swapped_end: AtomicI64,
     /// The offsets of all [`CleaningLimit`]s.
     cleaning_limits: Mutex<Vec<Offset>>,
 }

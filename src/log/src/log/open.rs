@@ -312,6 +312,7 @@ fn assemble(
         report,
         cut: Default::default(),
         tier: Default::default(),
+        swapped_end: Default::default(),
         cleaning_limits: Default::default(),
     });
     volume.registry.all.insert(log.topic_partition(), &log.me);

@@ -13,6 +13,7 @@ pub const ID: TopicId = TopicId([1; 16]);
 pub fn known() -> KnownTopic {
     KnownTopic {
         known_at: MetadataVersion(9),
+        is_restoring: false,
         internal: false,
         partitions: 1,
         replicas: vec![BrokerId(1)],

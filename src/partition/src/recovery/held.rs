@@ -69,6 +69,7 @@ pub fn set_aside_topics(set_aside: &[SetAside]) -> Vec<internal::SetAsideTopic> 
         if let Some(known) = one.topic.as_ref().filter(|known| known.known_at.get() > topic.known_at) {
             topic.known_at = known.known_at.get();
             topic.internal = known.internal;
+            topic.is_restoring = known.is_restoring;
             topic.overrides = known.overrides.clone();
             topic.partition_count = i32::try_from(known.partitions).unwrap_or(i32::MAX);
         }

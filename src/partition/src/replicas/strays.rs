@@ -69,6 +69,7 @@ pub fn describe_topic(
     Some(KnownTopic {
         known_at,
         internal: topic.internal,
+        is_restoring: topic.is_restoring(),
         partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
         replicas: state.replicas.clone(),
         overrides: topic.overrides.as_ref().clone(),

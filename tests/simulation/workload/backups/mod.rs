@@ -35,7 +35,7 @@ pub async fn create(run_state: &RunState, bootstrap: &[String]) {
         }
     }
     let set =
-        [(settings::LOCK_DURATION, "3s"), (settings::MAX_DELIVERIES, "1000"), (settings::FIRST_PAUSE, "0s")];
+        [(settings::LOCK_DURATION, "3s"), (settings::MAX_DELIVERIES, "100"), (settings::FIRST_PAUSE, "0s")];
     while client.admin().configure_queue(QUEUE, set, &[]).await.is_err() {
         sleep(PAUSE).await;
     }

@@ -19,6 +19,8 @@ pub struct Call {
     pub rights: Vec<(Operation, ResourceType)>,
     /// Whether it needs them on all names, so that only a wildcard gives them.
     pub needs_wildcards: bool,
+    /// Whether no rule allows it.
+    pub needs_super_user: bool,
 }
 
 fn call(service: &str, method: &str, rights: &[(Operation, ResourceType)], message: impl Message) -> Call {
@@ -28,6 +30,7 @@ fn call(service: &str, method: &str, rights: &[(Operation, ResourceType)], messa
         messages: vec![message.encode_to_vec().into()],
         rights: rights.to_vec(),
         needs_wildcards: false,
+        needs_super_user: false,
     }
 }
 
@@ -461,6 +464,11 @@ pub fn all(name: &str) -> Vec<Call> {
     for method in ["ListTokens", "ListUsers", "ListAccessRules", "ListRoles", "ListQuotas"] {
         calls.push(call("AccessService", method, &[(Describe, Cluster)], empty()));
     }
+    for method in
+        ["CreateRestorePoint", "ListRestorePoints", "RestoreBackup", "DescribeRestore", "CancelRestore"]
+    {
+        calls.push(Call { needs_super_user: true, ..call("BackupService", method, alter, empty()) });
+    }
     let operate = &[(Operate, Cluster)];
     for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
         calls.push(call("AdminService", method, operate, empty()));
@@ -499,6 +507,7 @@ pub fn all(name: &str) -> Vec<Call> {
         .map(|command| Bytes::from(v1::FetchStreamRequest { command: Some(command) }.encode_to_vec()));
     calls.push(Call {
         needs_wildcards: false,
+        needs_super_user: false,
         path: "/thalweg.v1.ConsumerService/FetchStream".to_owned(),
         messages: messages.to_vec(),
         rights: vec![(Read, Topic)],

@@ -164,7 +164,8 @@ async fn s02_every_method_needs_its_rights() {
     let checks = cases.iter().zip(&tokens).map(|((_, pattern, broken, number), token)| {
         let (call, absent, cluster) = (&present[*number], &absent[*number], &cluster);
         async move {
-            let must_refuse = !call.rights.is_empty() && (pattern.is_none() || broken.is_some());
+            let lacks_right = !call.rights.is_empty() && (pattern.is_none() || broken.is_some());
+            let must_refuse = lacks_right || call.needs_super_user;
             let wait = if must_refuse { TEST_TIMEOUT } else { ALLOWED_WAIT };
             let (refused, refused_absent) =
                 future::join(refusal(cluster, token, call, wait), refusal(cluster, token, absent, wait))

@@ -12,6 +12,7 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::time::now;
 use thalweg_client::proto::{self, BackupRestoreState};
 use thalweg_client::{Admin, ClientError};
+use thalweg_core::ErrorCode;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -29,9 +30,7 @@ pub async fn run(global: &Global, args: RestoreArgs) -> Result<(), CliError> {
         admin.cancel_restore().await.map_err(call_error)?;
         return say(global, "the restore is cancelled, and its topics are deleted");
     }
-    if args.once
-        && admin.describe_restore().await.map_err(call_error)?.state() == BackupRestoreState::Finished
-    {
+    if args.once && has_finished_before(&admin, &args).await.map_err(call_error)? {
         return say(global, "this cluster has finished a restore before");
     }
     await_brokers(&admin, args.await_brokers).await?;
@@ -46,8 +45,11 @@ pub async fn run(global: &Global, args: RestoreArgs) -> Result<(), CliError> {
         OutputFormat::Text => print_line("the restore has finished")?,
         OutputFormat::Json => print_json(&plan_json(&plan, args.dry_run, &left_out))?,
     }
-    left_out.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    Ok(())
+    if left_out.is_empty() {
+        return Ok(());
+    }
+    let error = CliError::failed(format_args!("the records are restored, but:\n  {}", left_out.join("\n  ")));
+    Err(error.with_hint("set the offsets with `thalweg queue reset` or `thalweg group reset-offsets`"))
 }
 
 fn request(args: &RestoreArgs) -> Result<proto::RestoreBackupRequest, CliError> {
@@ -60,6 +62,7 @@ fn request(args: &RestoreArgs) -> Result<proto::RestoreBackupRequest, CliError> 
         replication_factor: args.replication_factor,
         without_access: args.without_access,
         without_schemas: args.without_schemas,
+        without_groups: args.without_groups,
         validate_only: args.dry_run,
         ..Default::default()
     };
@@ -73,6 +76,15 @@ fn request(args: &RestoreArgs) -> Result<proto::RestoreBackupRequest, CliError> 
         request.new_names.extend(new_name.map(|name| (topic.to_owned(), name.to_owned())));
     }
     Ok(request)
+}
+
+/// Whether the last restore has finished. A restore of the whole cluster also counts after later ones.
+async fn has_finished_before(admin: &Admin, args: &RestoreArgs) -> Result<bool, ClientError> {
+    // This call waits for the newest metadata.
+    let last = admin.describe_restore().await?.state();
+    let backup = admin.describe_cluster().await?.backup.unwrap_or_default();
+    Ok(last == BackupRestoreState::Finished
+        || (args.topics.is_empty() && !backup.restored_from_cluster_id.is_empty()))
 }
 
 async fn await_brokers(admin: &Admin, wanted: usize) -> Result<(), CliError> {
@@ -109,8 +121,9 @@ async fn wait(admin: &Admin, plan: &proto::RestoreBackupResponse) -> Result<Vec<
         } else if failing_since.get_or_insert_with(Instant::now).elapsed() >= FAILURE_TIME {
             let failures = lasting.join("\n  ");
             return Err(CliError::failed(format_args!("the restore cannot continue:\n  {failures}")).with_hint(
-                "its topics stay hidden, and the brokers retry. Remove the cause and repeat the command, or end the \
-                 restore with --cancel and choose another point",
+                "clients cannot use its topics, and the brokers retry. Remove the cause and repeat the command, or end the \
+                 restore with --cancel. Then choose an earlier point, or leave out the damaged part with --except or \
+                 --without-groups",
             ));
         }
         if printed_at.elapsed() >= PROGRESS_INTERVAL {
@@ -122,6 +135,12 @@ async fn wait(admin: &Admin, plan: &proto::RestoreBackupResponse) -> Result<Vec<
 }
 
 fn interrupted(error: ClientError) -> CliError {
+    if error.code() == Some(ErrorCode::Unauthenticated) {
+        return CliError::failed(error).with_hint(
+            "the last step of the restore has replaced the credentials. Continue with the admin token, or with one that \
+             the point has",
+        );
+    }
     CliError::failed(error).with_hint(GOES_ON)
 }
 
@@ -164,6 +183,7 @@ fn plan_json(plan: &proto::RestoreBackupResponse, is_dry_run: bool, left_out: &[
         json!({
             "name": topic.name,
             "source_name": topic.source_name,
+            "source_id": topic.source_id,
             "partitions": topic.partitions,
             "replication_factor": topic.replication_factor,
             "bytes": topic.bytes,

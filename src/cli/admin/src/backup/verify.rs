@@ -58,6 +58,7 @@ pub async fn run(global: &Global, args: VerifyArgs) -> Result<(), CliError> {
             print_json(&json!({"point": points::json(&described), "faults": Value::from_iter(faults)}))?;
         }
     }
+    points::gap_lines(&described).iter().for_each(|line| eprintln!("warning: {line}"));
     if !faults.is_empty() {
         let hint = "bring the objects back. Or delete the damaged ones: the next point then uploads their records again";
         return Err(

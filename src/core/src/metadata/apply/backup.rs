@@ -115,9 +115,7 @@ fn take_step(image: &mut MetadataImage, id: u64, step: &RestoreStep) -> Result<(
         (Some(RestoreEnd::Finished(_)), RestoreStep::Finish { .. })
         | (Some(RestoreEnd::Cancelled), RestoreStep::Cancel) => {}
         (Some(_), _) => return Err(not_running()),
-        (None, RestoreStep::AddTopic { topic, restoring, leader_epochs }) => {
-            add_topic(image, topic, restoring, leader_epochs)?;
-        }
+        (None, RestoreStep::AddTopic { topic, restoring }) => add_topic(image, topic, restoring)?,
         (None, RestoreStep::AddAccess { index, changes }) => {
             add_access(image, &mut restore, *index, changes)?
         }
@@ -141,12 +139,8 @@ fn take_step(image: &mut MetadataImage, id: u64, step: &RestoreStep) -> Result<(
     Ok(())
 }
 
-fn add_topic(
-    image: &mut MetadataImage,
-    command: &CreateTopic,
-    restoring: &Restoring,
-    leader_epochs: &[LeaderEpoch],
-) -> Result<(), Refusal> {
+fn add_topic(image: &mut MetadataImage, command: &CreateTopic, restoring: &Restoring) -> Result<(), Refusal> {
+    let leader_epochs = &restoring.first_epochs;
     let count = leader_epochs.len();
     let has_count = matches!(command.placement, PlacementSpec::Counts { partitions, .. } if usize::try_from(partitions) == Ok(count));
     if !has_count

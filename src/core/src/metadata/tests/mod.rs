@@ -1,6 +1,7 @@
 //! Tests of the metadata through its public functions: commands go in, images come out.
 
 mod access_restore;
+mod backup;
 mod balance;
 mod brokers;
 mod catalogue;

@@ -4,6 +4,7 @@ use crate::Backups;
 use futures_util::{StreamExt, stream};
 use thalweg_backup::select::{Candidates, Selector, invalid, storage_error};
 use thalweg_backup::{Point, PointId, PointKey, SavedTopic, Series};
+use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::{ErrorCode, Timestamp, TopicId};
 use thalweg_proto::{ApiError, v1};
 
@@ -77,7 +78,24 @@ async fn candidates(
     let mut all = selector.candidates(&stores).await?;
     let wants_own = !request.topics.is_empty();
     if all.iter().any(|one| is_own(&one.series) == wants_own) {
-        all.retain(|one| is_own(&one.series) == wants_own);
+        let (preferred, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|one| is_own(&one.series) == wants_own);
+        let other = others
+            .iter()
+            .filter_map(|one| Some((one.points.first()?, &one.series)))
+            .max_by_key(|(key, _)| key.time);
+        if let Some((key, series)) = other
+            && preferred.iter().all(|one| one.points.is_empty())
+        {
+            let whose = if wants_own { "this cluster has no" } else { "no other cluster has a" };
+            let cluster = &series.cluster_id;
+            let message = format!(
+                "{whose} restore point up to that time, but there is point {} of cluster {cluster}",
+                key.id
+            );
+            return Err(invalid("point_id", message));
+        }
+        all = preferred;
     }
     selector.only(all, &stores)
 }
@@ -97,7 +115,10 @@ pub fn first_missing(point: &Point, request: &v1::RestoreBackupRequest) -> Optio
     let chosen = Vec::from_iter(request.topics.iter().filter_map(|name| Some(find_topic(point, name)?.id)));
     let is_needed = |topic: &&SavedTopic| {
         let is_excepted = request.except_topics.iter().any(|name| name == topic.name.as_str());
-        topic.is_internal || chosen.contains(&topic.id) || (is_whole && !is_excepted)
+        if topic.is_internal {
+            return !(request.without_groups && topic.name.as_str() == OFFSETS_TOPIC);
+        }
+        chosen.contains(&topic.id) || (is_whole && !is_excepted)
     };
     let partition = point.topics.iter().filter(is_needed).flat_map(SavedTopic::missing).next();
     let lacks_access = is_whole && !request.without_access && point.access.is_none();

@@ -114,14 +114,18 @@ async fn copy_one(
     downloads: usize,
 ) -> CopyResult {
     let (id, index, epoch) = leadership;
-    let restoring = backups.engine.metadata.image().topic_by_id(id).and_then(|topic| topic.restoring.clone());
-    let topic = source.saved(restoring.ok_or(None)?.source).ok_or(None)?;
-    let saved = topic.partition(index).ok_or(None)?;
+    let (topic, saved) =
+        source.saved_partition(&backups.engine.metadata.snapshot(), &partition).ok_or(None)?;
+    // The log must know of its message ids before it deletes a record.
+    while saved.has_message_ids && !progress.has_ids((id, index)) {
+        partition.leading().ok_or(None)?;
+        tokio::time::sleep(SEARCH_INTERVAL).await;
+    }
     let saved_at = TopicPartition::new(topic.name.clone(), index);
     let copy = Copy { backups, source, partition, epoch, topic, saved, saved_at };
     let position = copy.partition.log().position();
     if position.last_epoch > Some(first_epoch(saved)) {
-        // Clients have written to it. The controllers were restored to a moment during this restore.
+        // Clients have written to it: see `ClusterProgress::has_ended_before`.
         return Ok(());
     }
     if position.log_end > saved.end && position.last_epoch.is_some_and(|last| last < first_epoch(saved)) {

@@ -1,10 +1,11 @@
 //! The first active broker's part of a restore: it creates the topics, waits for the copies, and finishes.
 
-use super::progress::{self, Failure, Progress};
+use super::progress::{self, ClusterProgress, Failure, Progress};
 use super::source::{Source, Target, first_epoch};
 use super::{RETRY_PAUSE, offsets};
 use crate::Backups;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use std::sync::OnceLock;
 use std::time::Duration;
 use thalweg_backup::SavedPartition;
 use thalweg_core::metadata::backup::{BackupChange, RestoreScope, RestoreStep, Restoring};
@@ -18,14 +19,14 @@ const PARALLEL_CHANGES: usize = 16;
 /// The subject of this work's failures.
 const SUBJECT: &str = "restore";
 
-/// Drives the restore whenever this is the first active broker. Never ends.
-pub async fn drive(backups: &Backups, source: &Source, progress: &Progress) {
+/// Drives the restore whenever this is the first active broker. `source` is set when the point is read. Never ends.
+pub async fn drive(backups: &Backups, id: u64, source: &OnceLock<Source>, progress: &Progress) {
     loop {
         if !backups.is_first(&backups.engine.metadata.image()) {
             progress.report(SUBJECT, None);
             backups.wait_for_image(|image| backups.is_first(image)).await;
         }
-        let result = advance(backups, source).await;
+        let result = advance(backups, id, source.get()).await;
         let pause = if result.is_ok() { POLL_INTERVAL } else { RETRY_PAUSE };
         progress.report(SUBJECT, result.err());
         tokio::time::sleep(pause).await;
@@ -33,32 +34,36 @@ pub async fn drive(backups: &Backups, source: &Source, progress: &Progress) {
 }
 
 /// Takes the steps that are possible now.
-async fn advance(backups: &Backups, source: &Source) -> Result<(), Failure> {
+async fn advance(backups: &Backups, id: u64, source: Option<&Source>) -> Result<(), Failure> {
     let image = backups.engine.metadata.snapshot();
+    let finish = |warnings| {
+        take_step(backups, id, RestoreStep::Finish { leader_epochs: image.restoring_epochs(), warnings })
+    };
+    let ClusterProgress { described, has_ended_before } = progress::of_cluster(backups, &image, id).await;
+    if has_ended_before {
+        return finish(Vec::new()).await;
+    }
+    let Some(source) = source else { return Ok(()) };
     let mut missing = source.targets();
     missing.retain(|target| image.topic_by_id(target.id).is_none());
-    let additions =
-        Vec::from_iter(missing.iter().map(|target| take_step(backups, source, add_topic(target))));
-    stream::iter(additions).buffer_unordered(PARALLEL_CHANGES).try_collect::<()>().await?;
-
-    let image = backups.engine.metadata.snapshot();
-    let copies = progress::of_cluster(backups, &image, source.spec.id).await;
-    if copies.done_partitions < copies.partitions {
-        return Ok(());
+    if !missing.is_empty() || described.done_partitions < described.partitions {
+        let additions =
+            Vec::from_iter(missing.iter().map(|target| take_step(backups, id, add_topic(target))));
+        return stream::iter(additions).buffer_unordered(PARALLEL_CHANGES).try_collect().await;
     }
     let mut warnings = Vec::new();
     match &source.spec.scope {
         RestoreScope::Cluster { with_access: true, .. } => {
             for (index, changes) in (0..).zip(source.point.access.iter().flatten()) {
-                take_step(backups, source, RestoreStep::AddAccess { index, changes: changes.clone() })
-                    .await?;
+                take_step(backups, id, RestoreStep::AddAccess { index, changes: changes.clone() }).await?;
             }
         }
-        RestoreScope::Cluster { .. } => {}
-        RestoreScope::Topics(_) => warnings = offsets::restore(backups, source).await?,
+        RestoreScope::Topics(_) if source.spec.with_groups => {
+            warnings = offsets::restore(backups, source).await?
+        }
+        RestoreScope::Cluster { .. } | RestoreScope::Topics(_) => {}
     }
-    take_step(backups, source, RestoreStep::Finish { leader_epochs: image.restoring_epochs(), warnings })
-        .await?;
+    finish(warnings).await?;
     tracing::info!(point = %source.key.id, cluster = source.series.cluster_id, "the restore has finished");
     Ok(())
 }
@@ -79,13 +84,13 @@ pub fn add_topic(target: &Target<'_>) -> RestoreStep {
         restoring: Restoring {
             source: saved.id,
             first_offsets: saved.partitions.iter().map(SavedPartition::first_offset).collect(),
+            first_epochs: saved.partitions.iter().map(first_epoch).collect(),
         },
-        leader_epochs: saved.partitions.iter().map(first_epoch).collect(),
     }
 }
 
-async fn take_step(backups: &Backups, source: &Source, step: RestoreStep) -> Result<(), Failure> {
-    backups.change(BackupChange::Step(source.spec.id, step)).await.map_err(|error| {
+async fn take_step(backups: &Backups, id: u64, step: RestoreStep) -> Result<(), Failure> {
+    backups.change(BackupChange::Step(id, step)).await.map_err(|error| {
         // A broker that is down for a moment makes the replication factor too high.
         let is_lasting =
             error.retriable() == Retriable::No && error.code != ErrorCode::InvalidReplicationFactor;

@@ -3,6 +3,7 @@
 mod choose;
 mod copy;
 mod drive;
+mod message_ids;
 mod offsets;
 mod plan;
 mod progress;
@@ -16,7 +17,7 @@ use crate::Backups;
 use parking_lot::Mutex;
 use progress::Progress;
 use source::Source;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::metadata::MetadataImage;
@@ -52,15 +53,28 @@ pub async fn watch(backups: &Backups) {
 
 /// Never ends.
 async fn work(backups: &Backups, restore: &Restore, progress: &Progress) {
-    let source = loop {
+    let source = OnceLock::new();
+    let copying = async {
+        let loaded = load(backups, restore, progress).await;
+        let source = source.get_or_init(|| loaded);
+        tokio::join!(
+            copy::copy_all(backups, source, progress),
+            message_ids::restore_all(backups, source, progress)
+        );
+    };
+    tokio::join!(copying, drive::drive(backups, restore.spec.id, &source, progress));
+}
+
+/// Retries until the point is read.
+async fn load(backups: &Backups, restore: &Restore, progress: &Progress) -> Source {
+    loop {
         let loaded = Source::load(backups, &restore.spec).await;
         progress.report("restore point", loaded.as_ref().err().cloned());
         match loaded {
-            Ok(source) => break source,
+            Ok(source) => return source,
             Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
         }
-    };
-    tokio::join!(copy::copy_all(backups, &source, progress), drive::drive(backups, &source, progress));
+    }
 }
 
 /// Serves CancelRestore.
@@ -69,6 +83,10 @@ pub async fn cancel(backups: &Backups) -> Result<v1::CancelRestoreResponse, ApiE
     let Some(restore) = image.running_restore() else {
         return Err(ApiError::new(ErrorCode::PolicyViolation, "no restore is in progress"));
     };
+    if progress::of_cluster(backups, &image, restore.spec.id).await.has_ended_before {
+        let message = "clients have written to the restored topics, so the restore is finished instead";
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
     backups.change(BackupChange::Step(restore.spec.id, RestoreStep::Cancel)).await?;
     Ok(v1::CancelRestoreResponse {})
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use thalweg_backup::groups::SavedReader;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::{LeaderEpoch, Retriable, TopicPartition};
+use thalweg_core::{LeaderEpoch, Offset, PartitionId, Retriable, TopicPartition};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -16,8 +16,10 @@ use tokio::time::Instant;
 const COMMIT_TIME: Duration = Duration::from_secs(15);
 /// The most offsets in one commit. With their texts, they have at most about 2 MiB.
 const OFFSETS_PER_COMMIT: usize = 500;
+/// The most offsets that a warning names.
+const MAX_NAMED: usize = 32;
 
-/// Commits the saved offsets. Returns a warning for each group or queue that cannot take them.
+/// Commits the saved offsets. Returns a warning for each group or queue that cannot take them, or loses dead jobs.
 pub async fn restore(backups: &Backups, source: &Source) -> Result<Vec<String>, Failure> {
     let mut warnings = Vec::new();
     let Some(shards) = source.point.internal_topic(OFFSETS_TOPIC) else { return Ok(warnings) };
@@ -32,11 +34,20 @@ pub async fn restore(backups: &Backups, source: &Source) -> Result<Vec<String>, 
             {
                 let kind = if reader.is_queue { "queue" } else { "group" };
                 let failure = |error: ApiError| {
+                    let offsets = places(reader.offsets.iter().map(|saved| (saved.partition, saved.offset)));
+                    let SavedReader { id, .. } = &reader;
                     format!(
-                        "{kind} {} has not got its offsets in {}: {}",
-                        reader.id, target.name, error.message
+                        "{kind} {id} has not got its offsets in {}: {}. It was at {offsets}",
+                        target.name, error.message
                     )
                 };
+                if !reader.first_dead.is_empty() {
+                    let first = places(reader.first_dead.iter().copied());
+                    warnings.push(format!(
+                        "queue {} no longer lists its dead jobs in {}. They begin at {first}",
+                        reader.id, target.name
+                    ));
+                }
                 match commit(backups, target, &reader).await {
                     Ok(()) => {}
                     Err(error) if error.retriable() == Retriable::No => warnings.push(failure(error)),
@@ -46,6 +57,15 @@ pub async fn restore(backups: &Backups, source: &Source) -> Result<Vec<String>, 
         }
     }
     Ok(warnings)
+}
+
+/// Names the first of some offsets.
+fn places(offsets: impl ExactSizeIterator<Item = (PartitionId, Offset)>) -> String {
+    let more = if offsets.len() > MAX_NAMED { ", and more" } else { "" };
+    let named = offsets
+        .take(MAX_NAMED)
+        .map(|(partition, offset)| format!("offset {offset} of partition {partition}"));
+    Vec::from_iter(named).join(", ") + more
 }
 
 async fn commit(backups: &Backups, target: &Target<'_>, reader: &SavedReader) -> Result<(), ApiError> {

@@ -13,7 +13,7 @@ use thalweg_backup::{Point, SavedTopic, listing};
 use thalweg_cluster_logs::api::stable_hash;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::backup::{
-    BackupChange, ChosenTopic, MAX_NAMED_TOPICS, RestoreScope, RestoreSpec,
+    BackupChange, ChosenTopic, MAX_NAMED_TOPICS, RestoreEnd, RestoreScope, RestoreSpec,
 };
 use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
 use thalweg_core::metadata::{Command, MetadataImage, dry_run};
@@ -33,37 +33,72 @@ pub async fn begin(
 ) -> Result<v1::RestoreBackupResponse, ApiError> {
     backups.check_level()?;
     check_request(&request)?;
-    let request_hash =
-        stable_hash(&[&v1::RestoreBackupRequest { validate_only: false, ..request.clone() }.encode_to_vec()]);
     let image = backups.current_image().await?;
     if let Some(restore) = image.running_restore() {
-        if restore.spec.request_hash != request_hash {
-            let message = "a restore with other arguments is in progress";
-            return Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("restore"));
-        }
-        let loaded = Source::load(backups, &restore.spec).await;
-        let source =
-            loaded.map_err(|Failure { message, .. }| ApiError::new(ErrorCode::StorageError, message))?;
-        let warnings = warnings(backups, &source, &request, &image);
-        return Ok(v1::RestoreBackupResponse { is_joined: true, ..describe(&source, &request, warnings) });
+        return join(backups, &restore.spec, &request, &image).await;
     }
-
     let chosen = choose(backups, &request).await?;
-    let spec = specify(backups, &request, request_hash, &chosen, &image)?;
+    let spec = specify(backups, &request, &chosen, &image)?;
     let Chosen { series, key, point, newer_partial } = chosen;
     let source = Source::new(spec, series, key, point);
-    check_metadata(&source, &image)?;
+    check_metadata(&source, &image)
+        .map_err(|error| finished_before(&source.spec, &image).unwrap_or(error))?;
     check_brokers(backups, &source, &image).await?;
     check_objects(&source).await?;
     let mut warnings = warnings(backups, &source, &request, &image);
     if newer_partial > 0 {
-        warnings.push(format!("{newer_partial} newer points are not used, because they are partial"));
+        warnings.push(format!("newer points are not used, because they are partial: {newer_partial}"));
     }
     if !request.validate_only {
         backups.change(BackupChange::BeginRestore(source.spec.clone())).await?;
         tracing::info!(point = %key.id, cluster = source.series.cluster_id, "a restore begins");
     }
     Ok(describe(&source, &request, warnings))
+}
+
+/// Responds to a request while a restore is in progress.
+async fn join(
+    backups: &Backups,
+    running: &RestoreSpec,
+    request: &v1::RestoreBackupRequest,
+    image: &MetadataImage,
+) -> Result<v1::RestoreBackupResponse, ApiError> {
+    let loaded = Source::load(backups, running).await;
+    let source = loaded.map_err(|Failure { message, .. }| ApiError::new(ErrorCode::StorageError, message))?;
+    // A relative time gives another request each time.
+    let is_same = running.request_hash == hash(request)
+        || choose(backups, request)
+            .await
+            .is_ok_and(|chosen| running.resolved_hash == resolved_hash(request, &chosen));
+    if !is_same {
+        let message = format!("a restore from point {} with other arguments is in progress", source.key.id);
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("restore"));
+    }
+    let warnings = warnings(backups, &source, request, image);
+    Ok(v1::RestoreBackupResponse { is_joined: true, ..describe(&source, request, warnings) })
+}
+
+/// The error for a request that repeats the last restore, if that has finished.
+fn finished_before(spec: &RestoreSpec, image: &MetadataImage) -> Option<ApiError> {
+    let last = image.backup().restore.as_ref()?;
+    let is_same =
+        last.spec.request_hash == spec.request_hash || last.spec.resolved_hash == spec.resolved_hash;
+    let message = "the same restore has finished before, and its topics exist; nothing was changed now";
+    (is_same && matches!(last.end, Some(RestoreEnd::Finished(_))))
+        .then(|| ApiError::new(ErrorCode::PolicyViolation, message))
+}
+
+fn hash(request: &v1::RestoreBackupRequest) -> u64 {
+    stable_hash(&[&v1::RestoreBackupRequest { validate_only: false, ..request.clone() }.encode_to_vec()])
+}
+
+fn resolved_hash(request: &v1::RestoreBackupRequest, chosen: &Chosen) -> u64 {
+    hash(&v1::RestoreBackupRequest {
+        cluster_id: chosen.series.cluster_id.clone(),
+        point_id: Some(chosen.key.id.0),
+        time_ms: None,
+        ..request.clone()
+    })
 }
 
 fn check_request(request: &v1::RestoreBackupRequest) -> Result<(), ApiError> {
@@ -83,6 +118,9 @@ fn check_request(request: &v1::RestoreBackupRequest) -> Result<(), ApiError> {
     if is_whole && request.without_schemas {
         return Err(invalid("without_schemas", "without_schemas is for a restore of chosen topics"));
     }
+    if BTreeSet::from_iter(&request.topics).len() < request.topics.len() {
+        return Err(invalid("topics", "a restore can name each topic only once"));
+    }
     if let Some(name) = request.new_names.keys().find(|name| !request.topics.contains(name)) {
         return Err(invalid("new_names", format!("\"{name}\" gets a new name, but is not among the topics")));
     }
@@ -92,7 +130,6 @@ fn check_request(request: &v1::RestoreBackupRequest) -> Result<(), ApiError> {
 fn specify(
     backups: &Backups,
     request: &v1::RestoreBackupRequest,
-    request_hash: u64,
     chosen: &Chosen,
     image: &MetadataImage,
 ) -> Result<RestoreSpec, ApiError> {
@@ -114,11 +151,13 @@ fn specify(
     Ok(RestoreSpec {
         // JSON numbers are exact up to 2^53.
         id: rand::random_range(1..1 << 53),
-        request_hash,
+        request_hash: hash(request),
+        resolved_hash: resolved_hash(request, chosen),
         begun_at: backups.engine.clock.now(),
         point: chosen.series.point_path(chosen.key).to_string(),
         source_cluster: chosen.series.cluster_id.clone(),
         scope,
+        with_groups: !request.without_groups,
         min_internal_replicas: request.replication_factor.unwrap_or(number(own_internal)),
         min_replicas: request.replication_factor.unwrap_or(1),
         max_replicas: request.replication_factor.unwrap_or(number(brokers)),
@@ -231,9 +270,10 @@ async fn check_brokers(backups: &Backups, source: &Source, image: &MetadataImage
 async fn check_objects(source: &Source) -> Result<(), ApiError> {
     let sizes = source.series.object_sizes().await.map_err(storage_error)?;
     let mut needed = Vec::from_iter(source.targets().iter().map(|target| target.saved));
-    needed.extend(
-        [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].iter().filter_map(|name| source.point.internal_topic(name)),
-    );
+    needed.extend(source.point.internal_topic(TRANSACTIONS_TOPIC));
+    if source.spec.with_groups {
+        needed.extend(source.point.internal_topic(OFFSETS_TOPIC));
+    }
     needed.sort_by_key(|topic| topic.name.as_str());
     needed.dedup_by_key(|topic| topic.id);
     let mut lost = Vec::new();
@@ -268,6 +308,7 @@ fn describe(
         replication_factor: target.replication_factor,
         bytes: target.saved.bytes(),
         is_excluded: target.saved.is_excluded,
+        source_id: target.saved.id.to_string(),
     });
     v1::RestoreBackupResponse {
         restore_id: if request.validate_only { 0 } else { source.spec.id },

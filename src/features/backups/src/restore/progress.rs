@@ -1,6 +1,6 @@
 //! What each broker has done of a restore, and the sum for the cluster.
 
-use crate::{Backups, count, peer};
+use crate::{Backups, PartitionKey, count, peer};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,7 @@ use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::backup::RestoreEnd;
 use thalweg_core::{LeaderEpoch, PartitionId, TopicId, TopicPartition};
 use thalweg_partition::problems::{ProblemKind, Problems};
+use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, v1};
 
 /// The most failures that a broker remembers, and that a description has.
@@ -47,6 +48,10 @@ impl Failure {
 pub struct BrokerProgress {
     /// The partitions whose records are all committed.
     done: BTreeSet<Leadership>,
+    /// The replicas that have the message ids of their deleted records.
+    with_ids: BTreeSet<PartitionKey>,
+    /// Whether clients have written to a replica of the restore.
+    has_writes: bool,
     /// The bytes that each partition has.
     bytes: BTreeMap<Leadership, u64>,
     /// The present failures, by what has failed.
@@ -71,6 +76,14 @@ impl Progress {
 
     pub fn set_done(&self, leadership: Leadership) {
         self.state.lock().done.insert(leadership);
+    }
+
+    pub fn has_ids(&self, at: PartitionKey) -> bool {
+        self.state.lock().with_ids.contains(&at)
+    }
+
+    pub fn set_has_ids(&self, at: PartitionKey) {
+        self.state.lock().with_ids.insert(at);
     }
 
     pub fn set_bytes(&self, leadership: Leadership, bytes: u64) {
@@ -103,15 +116,25 @@ impl Progress {
 /// What this broker has done of a restore.
 pub fn progress_here(backups: &Backups, restore_id: u64) -> BrokerProgress {
     let progress = backups.restoring.0.lock().clone().filter(|progress| progress.restore_id == restore_id);
-    progress.map(|progress| progress.state.lock().clone()).unwrap_or_default()
+    let progress = progress.map(|progress| progress.state.lock().clone()).unwrap_or_default();
+    let image = backups.engine.metadata.snapshot();
+    let has_writes = |replica: &Arc<Partition>| {
+        let topic = image.topic_by_id(replica.topic_id());
+        let first = topic.and_then(|topic| topic.first_restored_epoch(replica.topic_partition().partition));
+        first.is_some() && replica.log().position().last_epoch > first
+    };
+    BrokerProgress { has_writes: backups.engine.replicas.served().iter().any(has_writes), ..progress }
+}
+
+/// What all brokers have done.
+pub struct ClusterProgress {
+    pub described: v1::DescribeRestoreResponse,
+    /// Whether clients have used the topics. The controllers were then restored to a moment during the restore.
+    pub has_ended_before: bool,
 }
 
 /// Asks all brokers about the restore that runs in `image`. Only what the present leaders have done counts.
-pub async fn of_cluster(
-    backups: &Backups,
-    image: &MetadataImage,
-    restore_id: u64,
-) -> v1::DescribeRestoreResponse {
+pub async fn of_cluster(backups: &Backups, image: &MetadataImage, restore_id: u64) -> ClusterProgress {
     let brokers = Vec::from_iter(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
     let results =
         join_all(brokers.iter().map(|broker| peer::restore_progress(backups, *broker, restore_id))).await;
@@ -139,7 +162,10 @@ pub async fn of_cluster(
             }
             let Some(progress) = of_broker.get(&state.leader) else { continue };
             let leadership = (topic.id, index, state.leader_epoch);
-            response.done_partitions += u32::from(progress.done.contains(&leadership));
+            let has_ids =
+                |broker| of_broker.get(broker).is_some_and(|one| one.with_ids.contains(&(topic.id, index)));
+            response.done_partitions +=
+                u32::from(progress.done.contains(&leadership) && state.isr.iter().all(has_ids));
             response.done_bytes += progress.bytes.get(&leadership).unwrap_or(&0);
         }
     }
@@ -148,7 +174,7 @@ pub async fn of_cluster(
     let failures = failures.into_iter().take(MAX_FAILURES);
     response.failures =
         failures.map(|Failure { message, is_lasting }| v1::RestoreFailure { message, is_lasting }).collect();
-    response
+    ClusterProgress { described: response, has_ended_before: of_broker.values().any(|one| one.has_writes) }
 }
 
 /// Serves DescribeRestore.
@@ -157,7 +183,7 @@ pub async fn describe(backups: &Backups) -> Result<v1::DescribeRestoreResponse, 
     let Some(restore) = &image.backup().restore else { return Ok(v1::DescribeRestoreResponse::default()) };
     let restore_id = restore.spec.id;
     let warnings = match &restore.end {
-        None => return Ok(of_cluster(backups, &image, restore_id).await),
+        None => return Ok(of_cluster(backups, &image, restore_id).await.described),
         Some(RestoreEnd::Finished(warnings)) => warnings.clone(),
         Some(RestoreEnd::Cancelled) => Vec::new(),
     };

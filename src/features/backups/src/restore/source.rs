@@ -5,10 +5,13 @@ use crate::Backups;
 use std::collections::BTreeMap;
 use thalweg_backup::transactions::SavedTransactions;
 use thalweg_backup::{Point, PointKey, SavedPartition, SavedTopic, Series, TierError};
+use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::backup::{RestoreScope, RestoreSpec};
 use thalweg_core::metadata::recovery::SKIPPED_EPOCHS;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::{LeaderEpoch, TopicId, TopicName};
+use thalweg_partition::replicas::Partition;
 use tokio::sync::OnceCell;
 
 /// A restore with its point.
@@ -52,17 +55,28 @@ impl Source {
     }
 
     /// The topic that has this id in the point.
-    pub fn saved(&self, id: TopicId) -> Option<&SavedTopic> {
+    fn saved(&self, id: TopicId) -> Option<&SavedTopic> {
         self.point.topics.get(*self.indexes.get(&id)?)
+    }
+
+    /// The saved topic and partition of a replica that is being restored.
+    pub fn saved_partition(
+        &self,
+        image: &MetadataImage,
+        replica: &Partition,
+    ) -> Option<(&SavedTopic, &SavedPartition)> {
+        let topic = self.saved(image.topic_by_id(replica.topic_id())?.restoring.as_ref()?.source)?;
+        Some((topic, topic.partition(replica.topic_partition().partition)?))
     }
 
     /// The topics that the restore creates.
     pub fn targets(&self) -> Vec<Target<'_>> {
         match &self.spec.scope {
             RestoreScope::Cluster { except, .. } => {
-                let is_restored = |topic: &&SavedTopic| {
-                    !(except.contains(&topic.id)
-                        || (topic.is_internal && topic.name.as_str() == TRANSACTIONS_TOPIC))
+                let is_restored = |topic: &&SavedTopic| match topic.name.as_str() {
+                    TRANSACTIONS_TOPIC if topic.is_internal => false,
+                    OFFSETS_TOPIC if topic.is_internal => self.spec.with_groups,
+                    _ => !except.contains(&topic.id),
                 };
                 let topics = self.point.topics.iter().filter(is_restored);
                 topics.map(|saved| self.target(saved, saved.id, &saved.name)).collect()

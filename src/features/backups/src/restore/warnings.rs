@@ -40,16 +40,35 @@ pub fn warnings(
             |target| target.replication_factor < target.saved.replication_factor,
             "there are fewer replicas than at the point",
         ),
+        of_topics(
+            &targets,
+            |target| target.saved.partitions.iter().any(|partition| partition.unsaved_from.is_some()),
+            "records were deleted before a point could save them; `thalweg backup list` names their offsets",
+        ),
         of_topics(&targets, lacks_object_store, "tiered, but the brokers have no --object-store"),
     ];
+    if has_access_data(&image.access().parts()) {
+        warnings.push(of_topics(
+            &targets,
+            is_renamed,
+            "the ACLs of the old name, also those that deny, do not apply",
+        ));
+    }
+    warnings.extend(request.topics.iter().map(|name| of_generation(&source.point, name, image)));
     let texts = match &source.spec.scope {
-        RestoreScope::Cluster { with_access, .. } => [
+        RestoreScope::Cluster { with_access, .. } => vec![
             of_access(&source.point, image).filter(|_| *with_access),
             Some("restart all clients afterwards, because the offsets after the point are used again"),
         ],
-        RestoreScope::Topics(_) => [of_delayed_records(&source.point), of_schemas(source, request, image)],
+        RestoreScope::Topics(_) => vec![
+            of_delayed_records(&source.point),
+            of_schemas(source, request, image),
+            (source.spec.with_groups && targets.iter().any(|target| !target.saved.is_internal && !is_renamed(target))).then_some(
+                "a queue of these topics resumes at its first unfinished job, so later jobs that were finished run again",
+            ),
+        ],
     };
-    warnings.extend(texts.map(|text| text.map(str::to_owned)));
+    warnings.extend(texts.into_iter().map(|text| text.map(str::to_owned)));
     warnings.into_iter().flatten().collect()
 }
 
@@ -65,22 +84,42 @@ fn of_topics(targets: &[Target<'_>], is_meant: impl Fn(&Target<'_>) -> bool, tex
     }
 }
 
+fn is_renamed(target: &Target<'_>) -> bool {
+    *target.name != target.saved.name
+}
+
+/// A client may have created the topic again after its deletion, so that the point has only the new one.
+fn of_generation(point: &Point, name: &str, image: &MetadataImage) -> Option<String> {
+    let chosen = point.topic(name)?;
+    let other = image
+        .deleted_topics()
+        .find(|deleted| deleted.topic.name == chosen.name && deleted.topic.id != chosen.id)?;
+    Some(format!(
+        "this is not the deleted topic {name}; to restore that one, name it by its id {}",
+        other.topic.id
+    ))
+}
+
+fn has_access_data(parts: &[Vec<AccessChange>]) -> bool {
+    parts.iter().any(|part| !part.is_empty())
+}
+
 fn of_access(point: &Point, image: &MetadataImage) -> Option<&'static str> {
-    let has_any = |parts: &[Vec<AccessChange>]| parts.iter().any(|part| !part.is_empty());
-    if has_any(point.access.as_ref()?) {
+    if has_access_data(point.access.as_ref()?) {
         return Some(
             "users, tokens, rules, roles and quotas are replaced by those of the point. Credentials and \
              permissions that were revoked since then are valid again",
         );
     }
-    has_any(&image.access().parts()).then_some(
+    has_access_data(&image.access().parts()).then_some(
         "the point has no users, tokens, rules, roles or quotas, so those of this cluster are removed",
     )
 }
 
 fn of_delayed_records(point: &Point) -> Option<&'static str> {
-    (point.internal_topic(DELAYED_TOPIC)?.bytes() > 0)
-        .then_some("delayed records that were waiting for these topics return only with the whole cluster")
+    (point.internal_topic(DELAYED_TOPIC)?.bytes() > 0).then_some(
+        "any delayed records that were waiting for these topics return only with the whole cluster",
+    )
 }
 
 fn of_schemas(
@@ -91,7 +130,13 @@ fn of_schemas(
     source.point.internal_topic(SCHEMAS_TOPIC)?;
     let is_foreign = image.cluster_id().is_none_or(|own| *own.0 != source.series.cluster_id);
     let has_registry = image.topic(SCHEMAS_TOPIC).is_some_and(|topic| !topic.is_restoring());
-    (is_foreign && (has_registry || request.without_schemas)).then_some(
-        "the schemas of the point are not added, so records may name schemas that this cluster lacks",
-    )
+    match (has_registry || request.without_schemas, is_foreign) {
+        (false, _) => None,
+        (true, true) => Some(
+            "the schemas of the point are not added, so records may name schemas that this cluster lacks",
+        ),
+        (true, false) => {
+            Some("the registry stays as it is, so schemas that were deleted permanently do not return")
+        }
+    }
 }

@@ -135,4 +135,5 @@ const EMPTY_LOG: LogState = LogState {
     end: Offset::ZERO,
     last_epoch: None,
     compacted_bytes: None,
+    has_message_ids: false,
 };

@@ -197,6 +197,7 @@ impl Noted {
             end: self.end,
             last_epoch: log.epochs().epoch_at(last).filter(|_| last >= log.log_start_offset()),
             compacted_bytes: log.may_have_gaps().then(|| log.size_bytes()),
+            has_message_ids: log.message_ids_end() > Offset::ZERO,
         }
     }
 }

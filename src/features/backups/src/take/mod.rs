@@ -10,11 +10,8 @@ pub use leader::{CutId, Cuts, NotedLog, UploadState};
 pub use schedule::{Runs, request, schedule, watch_age};
 pub use upload::UploadPlan;
 
+use crate::PartitionKey;
 use std::sync::atomic::AtomicU64;
-use thalweg_core::{PartitionId, TopicId};
-
-/// Names a partition whatever its topic's name is.
-type PartitionKey = (TopicId, PartitionId);
 
 /// What a broker has done for restore points.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup::increment::{Increment, Uploaded};
+use thalweg_backup::increment::{Increment, Uploaded, Wanted};
 use thalweg_backup::select::storage_error;
 use thalweg_backup::{ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack};
 use thalweg_core::metadata::backup::{BackupChange, RestoreScope};
@@ -158,8 +158,8 @@ impl Attempts<'_> {
             for (index, _) in topic.partitions() {
                 let Ok((leader, log)) = cut.log(topic, index) else { continue };
                 let increment = Increment::plan(saved(topic, index), log);
-                if increment.needs_upload() {
-                    plans.entry(leader).or_default().push(((topic.id, index), increment.last_kept()));
+                if let Some(wanted) = increment.wanted() {
+                    plans.entry(leader).or_default().push(((topic.id, index), wanted));
                 }
                 increments.insert((topic.id, index), increment);
             }
@@ -201,7 +201,7 @@ impl Attempts<'_> {
         &self,
         cut: &Cut,
         broker: BrokerId,
-        partitions: Vec<(PartitionKey, Option<thalweg_backup::LastBatch>)>,
+        partitions: Vec<(PartitionKey, Wanted)>,
     ) -> UploadResults {
         let keys = Vec::from_iter(partitions.iter().map(|(at, _)| *at));
         let cluster_id = self.series.cluster_id.clone();
@@ -248,7 +248,7 @@ fn complete(
     upload: Option<Result<Uploaded, String>>,
 ) -> Result<SavedPartition, String> {
     match upload {
-        None if increment.needs_upload() => Err("its leader has not uploaded it".to_owned()),
+        None if increment.wanted().is_some() => Err("its leader has not uploaded it".to_owned()),
         upload => Ok(increment.complete(upload.transpose()?)),
     }
 }

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_backup::increment::Uploaded;
+use thalweg_backup::increment::{Uploaded, Wanted};
 use thalweg_backup::{
     Extent, LastBatch, MAX_OBJECT_BYTES, MAX_SHARED_BYTES, ObjectWriter, Place, PointId, Series, Store,
 };
 use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::{ErrorCode, Offset};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::copy;
 use thalweg_proto::ApiError;
 
@@ -30,8 +30,8 @@ pub struct UploadPlan {
     pub series: PointId,
     /// The point.
     pub point: PointId,
-    /// The partitions, each with the last batch that the store has. Without one, the whole log is uploaded.
-    pub partitions: Vec<(PartitionKey, Option<LastBatch>)>,
+    /// The partitions, each with what the store lacks.
+    pub partitions: Vec<(PartitionKey, Wanted)>,
 }
 
 /// The extents of each partition of a plan, or why it has failed.
@@ -51,21 +51,22 @@ pub async fn run(
     counters: Counters,
 ) -> UploadResults {
     // Compaction resumes at once in the other logs.
-    let todo = Vec::from_iter(plan.partitions.into_iter().map(|(at, after)| (at, noted.remove(&at), after)));
+    let todo =
+        Vec::from_iter(plan.partitions.into_iter().map(|(at, wanted)| (at, noted.remove(&at), wanted)));
     drop(noted);
     let series = Series { store, cluster_id: plan.cluster_id, first: plan.series };
     let mut uploader = Uploader { writer: ObjectWriter::new(series, plan.point), counters };
     let mut results = UploadResults::new();
-    for (at, log, after) in todo {
+    for (at, log, wanted) in todo {
         let result = match log {
-            Some(log) => uploader.upload(&log, after).await.map_err(|error| error.message),
+            Some(log) => uploader.upload(&log, wanted).await.map_err(|error| error.message),
             None => Err("its leader has not noted its end".to_owned()),
         };
         results.push((at, result));
     }
     let failed = uploader.writer.finish().await;
     for (_, result) in &mut results {
-        let extents = result.iter().flat_map(|uploaded| &uploaded.extents);
+        let extents = result.iter().flat_map(|uploaded| uploaded.extents.iter().chain(&uploaded.id_extents));
         if let Some(error) = extents.filter_map(|extent| failed.get(&extent.object)).next() {
             *result = Err(error.to_string());
         }
@@ -87,10 +88,40 @@ struct Pending {
 }
 
 impl Uploader {
-    async fn upload(&mut self, log: &Noted, after: Option<LastBatch>) -> Result<Uploaded, ApiError> {
+    async fn upload(&mut self, log: &Noted, wanted: Wanted) -> Result<Uploaded, ApiError> {
+        let mut uploaded = self.upload_batches(log, wanted.after).await?;
+        if wanted.deleted_ids {
+            uploaded.id_extents = self.upload_deleted_ids(log).await?;
+        }
+        Ok(uploaded)
+    }
+
+    /// Uploads the message ids of the records below the noted start.
+    async fn upload_deleted_ids(&mut self, log: &Noted) -> Result<Vec<Extent>, ApiError> {
+        let mut extents = Vec::new();
+        let mut pending = Pending::at(Offset::ZERO);
+        let mut next = Offset::ZERO;
+        while next < log.start {
+            let (ids, end) = copy::read_message_ids(&log.partition, next..log.start).await?;
+            if pending.bytes + ids.len() > MAX_SHARED_BYTES {
+                extents.extend(self.write(std::mem::replace(&mut pending, Pending::at(next)), false).await);
+            }
+            if !ids.is_empty() {
+                pending.bytes += ids.len();
+                pending.pieces.push(ids);
+                pending.last = Some(LastBatch { end, leader_epoch: LeaderEpoch::NONE, crc: 0 });
+            }
+            next = end;
+        }
+        let is_shared = pending.bytes <= MAX_SHARED_BYTES;
+        extents.extend(self.write(pending, is_shared).await);
+        Ok(extents)
+    }
+
+    async fn upload_batches(&mut self, log: &Noted, after: Option<LastBatch>) -> Result<Uploaded, ApiError> {
         if let Some(after) = after {
             match self.upload_increment(log, after).await {
-                Ok(Some(extents)) => return Ok(Uploaded { new_start: None, extents }),
+                Ok(Some(extents)) => return Ok(Uploaded { extents, ..Default::default() }),
                 Err(error) if error.code != ErrorCode::OffsetOutOfRange => return Err(error),
                 Ok(None) | Err(_) => {}
             }
@@ -98,10 +129,14 @@ impl Uploader {
         let mut start = log.start;
         for _ in 0..MAX_RESTARTS {
             start = start.max(log.partition.log_start()).min(log.end);
-            match self.upload_from(log, start, Gaps::Allowed).await {
+            match self.upload_from(log, start, None).await {
                 Err(error) if error.code == ErrorCode::OffsetOutOfRange => {}
                 result => {
-                    return Ok(Uploaded { new_start: Some(start), extents: result?.unwrap_or_default() });
+                    return Ok(Uploaded {
+                        new_start: Some(start),
+                        extents: result?.unwrap_or_default(),
+                        id_extents: Vec::new(),
+                    });
                 }
             }
         }
@@ -121,17 +156,16 @@ impl Uploader {
         if BatchHeader::parse(&found).ok().as_ref().map(LastBatch::from) != Some(after) {
             return Ok(None);
         }
-        // Compaction may have removed a tombstone or a marker that the saved records need.
-        let gaps = if log.partition.log().may_have_gaps() { Gaps::Refused } else { Gaps::Allowed };
-        self.upload_from(log, after.end, gaps).await
+        self.upload_from(log, after.end, Some(after)).await
     }
 
-    /// Uploads the batches from the one that contains `from` to the noted end. `None` after a refused gap.
+    /// Uploads the batches from the one that contains `from` to the noted end. `None` if they should continue the
+    /// batch `after`, but compaction may have removed a tombstone or a marker that the saved records need.
     async fn upload_from(
         &mut self,
         log: &Noted,
         from: Offset,
-        gaps: Gaps,
+        after: Option<LastBatch>,
     ) -> Result<Option<Vec<Extent>>, ApiError> {
         let mut extents = Vec::new();
         let mut pending = Pending::at(from);
@@ -148,7 +182,8 @@ impl Uploader {
                 return Err(ApiError::new(ErrorCode::StorageError, message));
             };
             let records: i64 = headers.iter().map(|header| i64::from(header.record_count)).sum();
-            if gaps == Gaps::Refused && records < last.next_offset().get() - next.get() {
+            let has_gap = records < last.next_offset().get() - next.get();
+            if has_gap && after.is_some_and(|after| may_be_compacted(log, after)) {
                 return Ok(None);
             }
             let bytes: usize = headers.iter().map(BatchHeader::size).sum();
@@ -181,11 +216,11 @@ impl Uploader {
     }
 }
 
-/// Whether an upload may have offsets without a record.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Gaps {
-    Allowed,
-    Refused,
+/// Whether compaction may have removed records after a batch. Repeated message ids and delays leave gaps too.
+fn may_be_compacted(noted: &Noted, after: LastBatch) -> bool {
+    let log = noted.partition.log();
+    // Records of an earlier epoch may have been copied from a compacted log.
+    log.may_have_gaps() && (after.leader_epoch != noted.epoch || log.compacted_end() > after.end)
 }
 
 impl Pending {

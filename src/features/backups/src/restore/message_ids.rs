@@ -1,0 +1,54 @@
+//! Gives each restored replica on this broker the message ids of its deleted records (ADR 59). Followers do not
+//! get them from their leader, because they begin at the same offset.
+
+use super::RETRY_PAUSE;
+use super::progress::{Failure, Progress};
+use super::source::Source;
+use crate::Backups;
+use futures_util::TryStreamExt;
+use std::time::Duration;
+use thalweg_core::TopicPartition;
+use thalweg_partition::copy;
+use thalweg_partition::replicas::Partition;
+
+/// The time between two searches for new replicas.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
+/// How many extents are downloaded at the same time.
+const PARALLEL_DOWNLOADS: usize = 4;
+
+/// Prepares each replica that this broker has, or gets. Never ends.
+pub async fn restore_all(backups: &Backups, source: &Source, progress: &Progress) {
+    loop {
+        let mut failure = None;
+        for partition in backups.engine.replicas.served() {
+            let at = (partition.topic_id(), partition.topic_partition().partition);
+            if partition.role().settings.is_restoring && !progress.has_ids(at) {
+                match restore(backups, source, &partition).await {
+                    Ok(()) => progress.set_has_ids(at),
+                    Err(error) => failure = Some(error),
+                }
+            }
+        }
+        let pause = if failure.is_some() { RETRY_PAUSE } else { SEARCH_INTERVAL };
+        progress.report("message ids", failure);
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn restore(backups: &Backups, source: &Source, partition: &Partition) -> Result<(), Failure> {
+    let Some((topic, saved)) = source.saved_partition(&backups.engine.metadata.snapshot(), partition) else {
+        return Err(Failure::passing(format!("{} is not in the point", partition.topic_partition())));
+    };
+    if !saved.has_message_ids {
+        return Ok(());
+    }
+    let reads = source.series.read_all(saved.id_extents.clone(), PARALLEL_DOWNLOADS);
+    let saved_at = TopicPartition::new(topic.name.clone(), partition.topic_partition().partition);
+    let deleted: Vec<_> = reads
+        .map_ok(|(_, bytes)| bytes)
+        .try_collect()
+        .await
+        .map_err(|error| Failure::of_extent(&saved_at, &error))?;
+    let restored = copy::restore_message_ids(partition, saved.end, &deleted).await;
+    restored.map_err(|error| Failure::passing(format!("{}: {}", partition.topic_partition(), error.message)))
+}

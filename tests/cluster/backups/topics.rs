@@ -1,0 +1,101 @@
+//! Restores of chosen topics into a running cluster.
+
+use super::{finish_jobs, numbers, read, replace, start, take_point};
+use crate::harness::{Commands, Dev, Store};
+
+#[test]
+fn dev_restores_a_topic_beside_the_original_without_any_setup() {
+    let dev = Dev::start();
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", &numbers(0..3));
+    dev.ok("group reset-offsets g --topic t --to-offset 2 --execute");
+    let time = take_point(&dev)["point"]["time_ms"].clone();
+    dev.write("t", "a mistake\n");
+    take_point(&dev);
+    assert!(dev.ok("backup verify").contains("all its records are intact"));
+    dev.command("backup restore t").run().refused(&["overwrites nothing", "--as"]);
+    dev.command("backup restore").run().refused(&["needs an empty cluster"]);
+    dev.command("backup restore t --as x --time 1").run().refused(&["no restore point up to that time"]);
+
+    let restore = format!("backup restore t --as before --time {time}");
+    assert!(dev.ok(&format!("{restore} --dry-run")).contains("before (was t)"));
+    assert!(!dev.ok("topic list").contains("before"));
+    dev.ok(&restore);
+    dev.command(&restore).run().refused(&["has finished before"]);
+    assert_eq!(read(&dev, "before"), numbers(0..3));
+    assert_eq!(dev.ok("consume before --group g --until-end"), "2\n");
+    assert_eq!(read(&dev, "t"), numbers(0..3) + "a mistake\n");
+    // Tiered storage shares the folder.
+    assert_eq!(dev.json("cluster store"), serde_json::json!([]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn b17_both_generations_of_a_recreated_topic_can_be_restored() {
+    let store = Store::folder();
+    let dev = start(&store);
+    let mut points = Vec::new();
+    for generation in ["first\n", "second\n"] {
+        dev.ok("topic create t --partitions 1");
+        dev.write("t", generation);
+        points.push(take_point(&dev)["point"]["id"].clone());
+        dev.ok("topic delete t --purge");
+    }
+    take_point(&dev);
+    dev.ok("backup restore t");
+    dev.ok(&format!("backup restore t=older --point {}", points[0]));
+    assert_eq!([read(&dev, "older"), read(&dev, "t")], ["first\n", "second\n"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_queue_of_a_purged_topic_resumes_at_its_first_unfinished_job_and_what_it_lacks_is_named() {
+    let store = Store::folder();
+    let dev = start(&store);
+    dev.ok("topic create jobs --partitions 1");
+    dev.write("jobs", &numbers(0..3));
+    finish_jobs(&dev, "[02]");
+    dev.write("jobs", &numbers(3..5));
+    take_point(&dev);
+    dev.ok("topic delete jobs --purge");
+    for (server, lacks) in
+        [(&dev, "dead jobs in jobs. They begin at offset 1"), (&start(&store), "It was at offset 3")]
+    {
+        let restored = server.command("backup restore jobs").run();
+        assert!(restored.code == 1 && restored.stderr.contains(lacks), "{}", restored.stderr);
+    }
+    assert_eq!(dev.ok("queue work q jobs --until-end"), numbers(3..5));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_time_before_the_disaster_names_the_point_of_the_earlier_cluster() {
+    let store = Store::folder();
+    let dev = start(&store);
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", "old\n");
+    let point = take_point(&dev)["point"].clone();
+    let dev = replace(&store, dev);
+    dev.write("t", "new\n");
+    take_point(&dev);
+    let refused = dev.command(&format!("backup restore t=old --time {}", point["time_ms"])).run();
+    refused.refused(&[&format!("there is point {}", point["id"]), "--point"]);
+    dev.ok(&format!("backup restore t=old --point {}", point["id"]));
+    assert_eq!(read(&dev, "old"), "old\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_topic_that_was_created_again_points_to_the_deleted_one() {
+    let dev = Dev::start();
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", "wanted\n");
+    take_point(&dev);
+    dev.ok("topic delete t");
+    dev.ok("topic create t --partitions 1");
+    take_point(&dev);
+    let warning = dev.command("backup restore t=copy --dry-run").run().ok().stderr;
+    let (_, id) = warning.lines().find_map(|line| line.split_once("name it by its id ")).unwrap();
+    dev.ok(&format!("backup restore {id}=copy"));
+    assert_eq!(read(&dev, "copy"), "wanted\n");
+}
