@@ -5,8 +5,9 @@ use crate::cluster::{Cluster, Health, SimStore, TICK};
 use crate::determinism;
 use crate::dice::Dice;
 use crate::plan::Plan;
-use crate::run_state::RunState;
+use crate::run_state::{RunState, TOPICS, TRANSACTION_TOPICS, Topic};
 use crate::workload::backups::{INPUTS, OUTPUTS, Wanted, restore_and_read};
+use crate::workload::{conditions::COUNTER, delays::LATER};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -20,8 +21,9 @@ const RESTORE_LIMIT: Duration = Duration::from_secs(300);
 const KILL_WITHIN: Duration = Duration::from_secs(12);
 
 /// The points to restore, and what was found so far.
-#[derive(Default)]
 pub struct Drill {
+    /// The topics that a point must have.
+    topics: Vec<Topic>,
     next_copy: Duration,
     /// Each point, with the store as it was at a moment when that was its newest complete one.
     points: Vec<(Wanted, SimStore)>,
@@ -29,6 +31,18 @@ pub struct Drill {
 }
 
 impl Drill {
+    /// Creates a drill without points.
+    pub fn new(plan: &Plan) -> Drill {
+        let mut topics = [TOPICS, [INPUTS, OUTPUTS]].concat();
+        if plan.transactions {
+            topics.extend(TRANSACTION_TOPICS);
+        }
+        if plan.delays {
+            topics.extend([LATER, COUNTER]);
+        }
+        Drill { topics, next_copy: Duration::ZERO, points: Vec::new(), anomalies: Vec::new() }
+    }
+
     /// Calls [`keep_newest`](Self::keep_newest) now and then.
     pub fn watch_store(&mut self, now: Duration, cluster: &Cluster) {
         if now >= self.next_copy {
@@ -41,7 +55,7 @@ impl Drill {
     pub fn keep_newest(&mut self, now: Duration, cluster: &Cluster) {
         let Some(copy) = cluster.copy_backup() else { return };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        match runtime.expect("the runtime needs no resources").block_on(check_store(&copy)) {
+        match runtime.expect("the runtime needs no resources").block_on(check_store(&copy, &self.topics)) {
             Ok(Some(wanted)) if self.points.iter().all(|(other, _)| *other != wanted) => {
                 self.points.push((wanted, copy))
             }
@@ -77,7 +91,7 @@ impl Drill {
 }
 
 /// Fails if a point lacks an object. Returns the newest complete point that has the whole workload.
-async fn check_store(copy: &SimStore) -> Result<Option<Wanted>, TierError> {
+async fn check_store(copy: &SimStore, topics: &[Topic]) -> Result<Option<Wanted>, TierError> {
     let store = Store { location: "simulation".into(), objects: copy.objects() };
     let mut newest: Option<(PointKey, Series)> = None;
     for series in store.series(None).await? {
@@ -89,7 +103,7 @@ async fn check_store(copy: &SimStore) -> Result<Option<Wanted>, TierError> {
                 return Err(lost.cause);
             }
             if key.is_complete
-                && has_workload(&point)
+                && has_workload(&point, topics)
                 && newest.as_ref().is_none_or(|(other, _)| *other < key)
             {
                 newest = Some((key, series.clone()));
@@ -99,9 +113,9 @@ async fn check_store(copy: &SimStore) -> Result<Option<Wanted>, TierError> {
     Ok(newest.map(|(key, series)| Wanted { cluster_id: series.cluster_id, point: key.id.0 }))
 }
 
-/// The topics for backups are created last.
-fn has_workload(point: &Point) -> bool {
-    [INPUTS, OUTPUTS].iter().all(|topic| point.topic(topic.name).is_some_and(|saved| saved.bytes() > 0))
+/// Whether a point has the topics that the checker reads. They are missing at the start, and while they are set aside.
+fn has_workload(point: &Point, topics: &[Topic]) -> bool {
+    topics.iter().all(|topic| point.topic(topic.name).is_some_and(|saved| saved.bytes() > 0))
 }
 
 /// `None` if the restore does not end in time.

@@ -78,7 +78,7 @@ fn drive(plan: &Plan) -> Outcome {
     let mut entered = (Phase::Setup, now);
     let mut restores = Vec::new();
     let mut next_restore = RESTORE_EVERY;
-    let mut drill = Drill::default();
+    let mut drill = Drill::new(plan);
     loop {
         determinism::set_now(now);
         if let Err(error) = cluster.step() {

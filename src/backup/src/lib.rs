@@ -15,6 +15,7 @@ mod keys;
 pub mod listing;
 mod point;
 pub mod repack;
+mod retry;
 pub mod select;
 mod series;
 pub mod transactions;
@@ -23,6 +24,7 @@ mod writer;
 
 pub use keys::{ObjectId, PointId, PointKey};
 pub use point::{Extent, LastBatch, Point, SavedPartition, SavedTopic};
+pub use retry::retried;
 pub use series::{ExtentError, ObjectSizes, Series, Store};
 pub use thalweg_tier::{StoreLocation, TierError};
 pub use writer::{MAX_OBJECT_BYTES, MAX_SHARED_BYTES, ObjectWriter, Place};

@@ -96,7 +96,6 @@ impl Store {
         let Some(cluster_id) = image.cluster_id() else { return Ok(None) };
         let mut all = self.series(Some(&cluster_id.0)).await?;
         all.sort_by_key(|series| series.first);
-        // A cluster begins a series when it has none, so it can continue only its newest one.
         while let Some(series) = all.pop() {
             if let Some((key, point)) = series.newest_readable().await?
                 && image.continues(point.position()) == Continuity::Continues

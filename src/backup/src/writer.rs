@@ -1,9 +1,8 @@
 //! [`ObjectWriter`]: writes batches into data objects.
 
-use crate::{ObjectId, PointId, Series};
+use crate::{ObjectId, PointId, Series, retried};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use thalweg_core::crc32c;
 use thalweg_tier::{TierError, objects};
 use tokio::task::JoinSet;
@@ -14,8 +13,6 @@ pub const MAX_OBJECT_BYTES: usize = 8 << 20;
 pub const MAX_SHARED_BYTES: usize = 4 << 20;
 /// How many objects are sent at the same time.
 const PARALLEL_UPLOADS: usize = 6;
-/// The pauses between the attempts to write an object. The store's client retries quickly within each.
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
 
 /// Where bytes are stored. The fields are those of an [`Extent`](crate::Extent).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,13 +89,9 @@ impl ObjectWriter {
         let store = self.series.store.clone();
         let key = self.series.object_path(object);
         self.uploads.spawn(async move {
-            let mut pauses = RETRY_PAUSES.into_iter();
-            loop {
-                match (objects::put(&*store.objects, &key, pieces.clone()).await, pauses.next()) {
-                    (Err(TierError::Unavailable(_)), Some(pause)) => tokio::time::sleep(pause).await,
-                    (result, _) => return result.map_err(|error| (object, error)),
-                }
-            }
+            retried(|| objects::put(&*store.objects, &key, pieces.clone()))
+                .await
+                .map_err(|error| (object, error))
         });
     }
 

@@ -138,7 +138,7 @@ fn a_half_restored_topic_does_not_return_as_a_whole_one_after_the_controllers_ar
     stop_in_a_restore(&store, &mut dev);
     fs::remove_dir_all(dev.data_dir().join("controller")).unwrap();
     dev.restart();
-    eventually("the topic is set aside", || dev.ok("cluster set-aside list").contains("copy").then_some(()));
+    eventually("the topic is set aside", || dev.ok("cluster set-aside").contains("copy").then_some(()));
     dev.command("cluster set-aside restore copy").run().refused(&["was being restored from a backup"]);
 }
 

@@ -39,7 +39,12 @@ pub async fn restore_and_read(plan: &Plan, bootstrap: &[String], wanted: Wanted)
     restored.inputs = values(&api, INPUTS).await;
     restored.outputs = values(&api, OUTPUTS).await;
     restored.delivered_jobs = finish_jobs(&admin, &api).await;
-    if plan.schemas {
+    // The topic has one replica, so a lost disk can take it out of the metadata.
+    if admin
+        .list_all_topics()
+        .await
+        .is_ok_and(|topics| topics.iter().any(|topic| topic.name == schemas::TYPED))
+    {
         restored.schemas = schemas_of_records(&api).await;
     }
     while plan.delays && restored.delays.is_none() {

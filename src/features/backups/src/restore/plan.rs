@@ -258,7 +258,7 @@ async fn check_brokers(backups: &Backups, source: &Source, image: &MetadataImage
         let is_set_aside = |topic: &&SavedTopic| set_aside.contains_key(topic.name.as_str());
         if let Some(topic) = source.point.topics.iter().find(is_set_aside) {
             return refused(format!(
-                "the brokers have set aside data of {}, which may be newer; see: thalweg cluster set-aside list",
+                "the brokers have set aside data of {}, which may be newer; see: thalweg cluster set-aside",
                 topic.name
             ));
         }

@@ -10,7 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use thalweg_backup::increment::{Increment, Uploaded, Wanted};
 use thalweg_backup::select::storage_error;
-use thalweg_backup::{ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack};
+use thalweg_backup::{
+    ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack, retried,
+};
 use thalweg_core::metadata::backup::{BackupChange, RestoreScope};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
 use thalweg_core::{BrokerId, ErrorCode, PartitionId};
@@ -41,7 +43,7 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64) -> Result<Taken, ApiE
     let id = PointId(backups.engine.clock.now().as_millis().max(after_parent));
     let series = match own {
         Some(series) => series,
-        None => Series { store: backups.store()?.clone(), cluster_id: cluster_id(backups), first: id },
+        None => new_series(backups, id).await?,
     };
     let attempts = Attempts { backups, series: &series, id, uploaded };
     let parent_point = parent.as_ref().map(|(_, point)| point);
@@ -54,7 +56,7 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64) -> Result<Taken, ApiE
     }
     let parent = parent.map(|(key, _)| key.id);
     let key = PointKey { id, parent, time: cut.time, is_complete: point.is_complete() };
-    series.save(key, &point).await.map_err(storage_error)?;
+    retried(|| series.save(key, &point)).await.map_err(storage_error)?;
     if key.is_complete
         && let Err(error) = backups.change(BackupChange::PointTaken(key.time)).await
     {
@@ -76,8 +78,18 @@ fn check_not_restoring(image: &MetadataImage) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn cluster_id(backups: &Backups) -> String {
-    backups.engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default()
+/// A series without points. If an earlier run has failed to write the first point, its series is used again, so
+/// that its objects expire.
+async fn new_series(backups: &Backups, id: PointId) -> Result<Series, ApiError> {
+    let cluster_id =
+        backups.engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default();
+    let first = *backups.runs.begun_series.lock().get_or_insert(id);
+    let mut series = Series { store: backups.store()?.clone(), cluster_id, first };
+    if first != id && !retried(|| series.points()).await.map_err(storage_error)?.is_empty() {
+        series.first = id;
+        *backups.runs.begun_series.lock() = Some(id);
+    }
+    Ok(series)
 }
 
 /// The series of this history of the cluster, and its newest point.
@@ -86,8 +98,9 @@ async fn find_parent(backups: &Backups) -> Result<(Option<Series>, Option<(Point
     for _ in 0..2 {
         let image = backups.current_image().await?;
         check_not_restoring(&image)?;
+        let store = backups.store()?;
         if let Some((series, key, point)) =
-            backups.store()?.own_series(&image).await.map_err(storage_error)?
+            retried(|| store.own_series(&image)).await.map_err(storage_error)?
         {
             return Ok((Some(series), Some((key, point))));
         }
@@ -124,26 +137,35 @@ struct Attempt {
 
 impl Attempts<'_> {
     async fn run(&self, parent: Option<&Point>) -> Result<Attempt, ApiError> {
-        let mut earlier = None;
-        let mut pauses = RETRY_PAUSES.into_iter();
-        let mut step_time = STEP_TIME;
-        let mut pause = Duration::ZERO;
-        loop {
-            let cut = cut::cut(self.backups, step_time).await?;
-            check_not_restoring(&cut.before)?;
-            check_not_restoring(&cut.after)?;
-            pause = pause.max(cut.pause);
-            let mut point = self.upload(&cut, earlier.as_ref().or(parent)).await;
-            let sizes = self.series.object_sizes().await.map_err(storage_error)?;
-            self.drop_lost_extents(&mut point, &sizes);
-            let Some(wait) = pauses.next().filter(|_| !point.is_complete()) else {
-                return Ok(Attempt { point, cut, sizes, pause });
-            };
-            tracing::debug!(missing = ?point.missing().next(), "the restore point is not complete yet");
+        let mut last = self.attempt(parent, STEP_TIME).await?;
+        for (number, wait) in (2..).zip(RETRY_PAUSES) {
+            let Some((name, reason)) = last.point.missing().next() else { break };
+            tracing::debug!(name, reason, "the restore point is not complete yet");
             tokio::time::sleep(wait).await;
-            earlier = Some(point);
-            step_time += STEP_TIME;
+            // Two brokers would give up each other's cuts.
+            if !self.backups.is_first(&self.backups.engine.metadata.image()) {
+                return Err(ApiError::new(
+                    ErrorCode::NotLeader,
+                    "another broker takes the restore points now; retry",
+                ));
+            }
+            match self.attempt(Some(&last.point), STEP_TIME * number).await {
+                Ok(next) => last = Attempt { pause: last.pause.max(next.pause), ..next },
+                // A partial point keeps the uploads for the next one.
+                Err(error) => tracing::debug!(%error, "an attempt has failed"),
+            }
         }
+        Ok(last)
+    }
+
+    async fn attempt(&self, base: Option<&Point>, step_time: Duration) -> Result<Attempt, ApiError> {
+        let cut = cut::cut(self.backups, step_time).await?;
+        check_not_restoring(&cut.before)?;
+        check_not_restoring(&cut.after)?;
+        let mut point = self.upload(&cut, base).await;
+        let sizes = retried(|| self.series.object_sizes()).await.map_err(storage_error)?;
+        self.drop_lost_extents(&mut point, &sizes);
+        Ok(Attempt { point, pause: cut.pause, cut, sizes })
     }
 
     /// Lets the leaders upload what `base` lacks, and returns the point of the cut.

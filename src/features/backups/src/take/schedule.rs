@@ -3,9 +3,10 @@
 use super::point::{self, Taken, is_cluster_restoring};
 use crate::Backups;
 use crate::peer::LONG_POLL;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup::{Series, expiry, listing};
+use thalweg_backup::{PointId, Series, expiry, listing};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_partition::problems::ProblemKind;
 use thalweg_proto::{ApiError, v1};
@@ -28,6 +29,8 @@ pub struct Runs {
     state: watch::Sender<RunState>,
     /// The bytes of the present or last run.
     uploaded_bytes: AtomicU64,
+    /// The last series that this process has begun.
+    pub(super) begun_series: Mutex<Option<PointId>>,
 }
 
 struct RunState {
@@ -43,7 +46,12 @@ impl Default for Runs {
         // JSON numbers are exact up to 2^53.
         let first = rand::random_range(1..1 << 52);
         let state = RunState { requested: first, started: first, finished: first, result: None };
-        Runs { first, state: watch::Sender::new(state), uploaded_bytes: AtomicU64::new(0) }
+        Runs {
+            first,
+            state: watch::Sender::new(state),
+            uploaded_bytes: AtomicU64::new(0),
+            begun_series: Mutex::new(None),
+        }
     }
 }
 
