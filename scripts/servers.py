@@ -4,6 +4,7 @@ import json
 import random
 import re
 import secrets
+import shutil
 import signal
 import socket
 import subprocess
@@ -196,6 +197,17 @@ class Cluster:
         """Runs a command of Thalweg, and parses its output."""
         return json.loads(self.run(f"{arguments} --output json"))
 
+    def lose_volumes(self, prefix: str = "") -> None:
+        """Kills the servers whose names have the prefix, and starts them again with empty data directories."""
+        lost = [server for name, server in self.servers.items() if name.startswith(prefix)]
+        for server in lost:
+            server.stop(signal.SIGKILL)
+        for server in lost:
+            shutil.rmtree(self.data / server.name, ignore_errors=True)
+            server.start_again(signal.SIGKILL)
+        for server in lost:
+            server.wait_ready()
+
 
 @contextmanager
 def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Cluster]:
@@ -210,12 +222,13 @@ def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Clu
 def separate(
     binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0, hidden: bool = False,
     kafka: bool = False, metrics: bool = False, broker_flags: Callable[[int], list[str]] = lambda _node: [],
+    server_flags: Sequence[str] = (),
 ) -> Iterator[Cluster]:
     """Runs each server in its own process, with temporary data. The servers have names such as broker-1.
 
     A broker keeps its address through a restart. With `hidden`, it advertises an address that refuses connections.
     With `kafka`, it has a port for Kafka's protocol, and topics are replicated by default.
-    With `metrics`, every server has an operations port.
+    With `metrics`, every server has an operations port. Every server gets the `server_flags`, such as those for TLS.
     """
     addresses = free_addresses(controllers + 2 * brokers)
     addresses, kafka_addresses = addresses[: controllers + brokers], addresses[controllers + brokers :]
@@ -229,6 +242,7 @@ def separate(
         def start(kind: str, node: int, *flags: str) -> Process:
             name = f"{kind}-{node}"
             data = [] if kind == "coordinator" else ["--data-dir", f"{directory}/{name}"]
+            flags += tuple(server_flags)
             if metrics:
                 metrics_addresses.extend(free_addresses(1))
                 flags += ("--metrics-listen", metrics_addresses[-1])
