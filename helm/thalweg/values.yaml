@@ -566,10 +566,11 @@ prepare:
   podAnnotations: {}
 
 # -- A Job that restores the whole cluster from broker.backup.url or broker.backup.restoreFrom. The cluster must
-# have no topics. The Job runs after each installation and upgrade, but restores only once. It runs on the same
+# have no topics. The Job runs again when its pod changes, but restores only once. It runs on the same
 # nodes as the controllers.
 restore:
   # -- Whether to run it. The operator then creates no topics or users until the restore has finished.
+  # It cannot be combined with operator.allNamespaces.
   enabled: false
   # -- Restore the newest complete point up to this time, such as "2027-03-01T09:00:00Z". Empty: the newest.
   time: ""

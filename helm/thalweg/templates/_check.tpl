@@ -131,6 +131,9 @@
 {{- if not (or $backup.url $backup.restoreFrom) -}}
 {{- $wrong = append $wrong "restore.enabled needs the store that has the backup: set broker.backup.url, or broker.backup.restoreFrom to only read it" -}}
 {{- end -}}
+{{- if and .Values.operator.enabled .Values.operator.allNamespaces -}}
+{{- $wrong = append $wrong "restore.enabled makes the operator wait for a restore, and with operator.allNamespaces that would block the topics and users of other clusters: turn off operator.allNamespaces until you turn off restore.enabled" -}}
+{{- end -}}
 {{- if and $restore.time $restore.point -}}
 {{- $wrong = append $wrong "restore.time and restore.point are both set: keep one" -}}
 {{- end -}}
