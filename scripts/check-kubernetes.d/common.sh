@@ -146,6 +146,32 @@ server_containers() {
     on get pods --selector 'app.kubernetes.io/component in (controller, broker, coordinator)' --output 'jsonpath={..containerStatuses[*].containerID}'
 }
 
+# An S3 server at http://s3:8333, with its keys in the Secret bucket-keys. It creates a bucket at the first write.
+start_s3() {
+    must on create secret generic bucket-keys --from-literal AWS_ACCESS_KEY_ID=broker --from-literal "AWS_SECRET_ACCESS_KEY=$(openssl rand -hex 20)"
+    must on create --filename - << YAML
+apiVersion: v1
+kind: Pod
+metadata: {name: s3, labels: {app: s3}}
+spec:
+  enableServiceLinks: false
+  securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+  volumes: [{name: data, emptyDir: {}}]
+  containers:
+    - name: s3
+      image: ${SEAWEEDFS_IMAGE:-chrislusf/seaweedfs:4.18}
+      imagePullPolicy: IfNotPresent
+      command: [/usr/bin/weed, -logtostderr, server, -dir=/tmp, -master.telemetry=false, -master.peers=none, -master.volumeSizeLimitMB=256,
+        -volume.max=50, -ip.bind=0.0.0.0, -s3, -s3.port=8333]
+      envFrom: [{secretRef: {name: bucket-keys}}]
+      volumeMounts: [{name: data, mountPath: /tmp}]
+      readinessProbe: {tcpSocket: {port: 8333}, periodSeconds: 1}
+      securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+YAML
+    must on expose pod s3 --port 8333
+    must on wait pod/s3 --for condition=Ready --timeout "${timeout}s"
+}
+
 # Clients.
 
 admin() { on exec "$name-broker-1" -- /thalweg "$@"; }
