@@ -23,10 +23,11 @@ TIERED = "-c remote.storage.enable=true -c local.retention.ms=1 -c segment.bytes
 
 
 class SlowProxy(socketserver.ThreadingTCPServer):
-    """Passes connections on to the S3 server. Delays and counts each GET."""
+    """Passes connections on to the S3 server. Counts the requests, and delays each GET."""
 
     daemon_threads = True
     gets = 0
+    requests = 0
 
     def finish_request(self, client: socket.socket | tuple[bytes, socket.socket], _address: object) -> None:
         assert isinstance(client, socket.socket)
@@ -35,6 +36,8 @@ class SlowProxy(socketserver.ThreadingTCPServer):
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=copy_answers, args=(server, client), daemon=True).start()
             while data := client.recv(1 << 20):
+                if data.startswith((b"GET /", b"HEAD /", b"PUT /", b"POST /", b"DELETE /")):
+                    self.requests += 1
                 if data.startswith(b"GET "):
                     self.gets += 1
                     time.sleep(DELAY)
@@ -82,14 +85,15 @@ def write_p99(settings: Settings, cluster: servers.Cluster, configs: str) -> flo
     return float(cluster.json(f"bench produce {flags}")["p99_us"]) / 1000
 
 
-def download_mb_per_second(endpoint: str, prefix: str) -> float:
-    """Downloads all segments below the prefix, eight at a time."""
+def download_mb_per_second(endpoint: str, prefix: str, key_pattern: str = r".*\.log") -> float:
+    """Downloads the objects below the prefix whose keys match, eight at a time. The default selects segments."""
     bucket = f"{endpoint}/{os.environ['S3_BUCKET']}"
     login = f'user = "{os.environ["AWS_ACCESS_KEY_ID"]}:{os.environ["AWS_SECRET_ACCESS_KEY"]}"'
     curl = ["curl", "--silent", "--fail", "--noproxy", "*", "--config", "-", "--aws-sigv4", "aws:amz:us-east-1:s3"]
     curl += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
     listed = subprocess.check_output([*curl, f"{bucket}?list-type=2&prefix={prefix}"], input=login, text=True)
-    objects = re.findall(r"<Key>([^<]*\.log)</Key>.*?<Size>(\d+)", listed)
+    objects = re.findall(r"<Key>([^<]*)</Key>.*?<Size>(\d+)", listed)
+    objects = [(key, size) for key, size in objects if re.fullmatch(key_pattern, key)]
     began = time.monotonic()
     urls = [f"{bucket}/{key}" for key, _ in objects]
     command = [*curl, "--parallel", "--parallel-max", "8", "--parallel-immediate", "--no-progress-meter", *urls]
