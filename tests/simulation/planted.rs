@@ -92,7 +92,7 @@ fn stored_seed(bug: Bug) -> Plan {
         Bug::AckBeforeSync => without_safeguards(8),
         Bug::UnfencedOwner => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
-        Bug::LostMarkerStays => without_safeguards(5),
+        Bug::LostMarkerStays | Bug::RestoreTearsTransactions => without_safeguards(5),
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted | Bug::InSyncWithoutEnd => {
             without_safeguards(3)
         }

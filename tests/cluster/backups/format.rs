@@ -8,7 +8,7 @@ use std::path::Path;
 #[test]
 fn a_backup_of_the_first_format_is_restored() {
     let store = Store::folder();
-    unpack(&from_workspace(Path::new("tests/stored/backup-1/store.tar.zst")), store.path());
+    unpack(&from_workspace(Path::new("tests/stored/backup-1.tar.zst")), store.path());
     offline(&store, "verify").run().ok();
     let dev = start(&store);
     dev.ok("backup restore");

@@ -99,3 +99,30 @@ fn a_topic_that_was_created_again_points_to_the_deleted_one() {
     dev.ok(&format!("backup restore {id}=copy"));
     assert_eq!(read(&dev, "copy"), "wanted\n");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_group_resumes_at_its_saved_offset_in_a_deleted_topic_that_keeps_its_name() {
+    let dev = Dev::start();
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", &numbers(0..10));
+    dev.ok("consume t --group g --auto-offset-reset earliest -n 4");
+    take_point(&dev);
+    dev.ok("consume t --group g -n 3");
+    dev.ok("topic delete t");
+    dev.ok("backup restore t");
+    assert_eq!(dev.ok("consume t --group g --until-end"), numbers(4..10));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copy_does_not_wait_for_the_queues_of_its_original() {
+    let dev = Dev::start();
+    dev.ok("topic create t --partitions 1");
+    dev.ok("queue configure q --topic t");
+    dev.ok("topic alter t -c retention.queues=q -c retention.ms=1d");
+    take_point(&dev);
+    dev.ok("backup restore t=copy");
+    let described = dev.ok("topic describe copy");
+    assert!(described.contains("retention.ms") && !described.contains("retention.queues"), "{described}");
+}

@@ -38,8 +38,7 @@ impl Shard {
             let topic = topics.image().topic(&offset.topic);
             let is_wanted = |topic: &Arc<TopicImage>| {
                 let state = self.group(&group);
-                self.waits(state, topic, partition, topics).is_some()
-                    && !has_restored_offset(state, topic, partition)
+                self.waits(state, topic, partition, topics).is_some() && !has_read_on(state, topic, &offset)
             };
             if topic.is_some_and(is_wanted) {
                 let by = Committer::Outside;
@@ -136,9 +135,10 @@ impl Shard {
     }
 }
 
-/// Whether a restore from a backup has given the group its offset before. The topic's id is new, so no earlier offset
-/// has it. If the controllers were restored to a moment during the restore, the group may have read on since.
-fn has_restored_offset(group: &Group, topic: &TopicImage, partition: i32) -> bool {
-    let committed = group.offsets.get(&(topic.name.clone(), PartitionId(partition)));
-    topic.is_restoring() && committed.is_some_and(|offset| offset.topic == Some(topic.id))
+/// Whether the group has passed its saved offset in a topic that a backup restores. The topic's id is new, so this
+/// happens only if the controllers were restored to a moment during the restore.
+fn has_read_on(group: &Group, topic: &TopicImage, saved: &v1::OffsetToCommit) -> bool {
+    let committed = group.offsets.get(&(topic.name.clone(), PartitionId(saved.partition)));
+    topic.is_restoring()
+        && committed.is_some_and(|own| own.topic == Some(topic.id) && own.offset.get() > saved.offset)
 }

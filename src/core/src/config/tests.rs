@@ -19,12 +19,13 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
     }
-    assert_eq!(CATALOGUE.len(), 42);
+    assert_eq!(CATALOGUE.len(), 43);
 }
 
 #[test]
 fn every_key_sets_a_field() {
     for (key, value) in [
+        ("backup.enable", "false"),
         ("cleanup.policy", "compact"),
         ("compression.type", "zstd"),
         ("delete.retention.ms", "1"),

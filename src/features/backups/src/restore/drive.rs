@@ -71,13 +71,18 @@ async fn advance(backups: &Backups, id: u64, source: Option<&Source>) -> Result<
 /// The step that creates a topic.
 pub fn add_topic(target: &Target<'_>) -> RestoreStep {
     let saved = target.saved;
+    let mut overrides = saved.overrides.clone();
+    if target.is_renamed() {
+        // The queues read the original, so the copy would keep its records for ever.
+        overrides.remove("retention.queues");
+    }
     let partitions = i32::try_from(saved.partitions.len()).unwrap_or(i32::MAX);
     RestoreStep::AddTopic {
         topic: CreateTopic {
             name: target.name.clone(),
             id: target.id,
             placement: PlacementSpec::Counts { partitions, replication_factor: target.replication_factor },
-            overrides: saved.overrides.clone(),
+            overrides,
             seed: rand::random(),
             internal: saved.is_internal,
         },

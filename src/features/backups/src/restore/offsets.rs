@@ -28,9 +28,10 @@ pub async fn restore(backups: &Backups, source: &Source) -> Result<Vec<String>, 
         let shard = closed_shard(source, &TopicPartition::new(shards.name.clone(), index), saved).await?;
         for target in targets.iter().filter(|target| !target.saved.is_internal) {
             // A queue must not run the jobs of a copy beside those of its topic.
-            let is_renamed = *target.name != target.saved.name;
-            for reader in
-                shard.readers_of(target.saved).into_iter().filter(|one| !(one.is_queue && is_renamed))
+            for reader in shard
+                .readers_of(target.saved)
+                .into_iter()
+                .filter(|one| !(one.is_queue && target.is_renamed()))
             {
                 let kind = if reader.is_queue { "queue" } else { "group" };
                 let failure = |error: ApiError| {

@@ -33,6 +33,13 @@ pub struct Target<'a> {
     pub replication_factor: i32,
 }
 
+impl Target<'_> {
+    /// Whether it gets another name than it has in the point.
+    pub fn is_renamed(&self) -> bool {
+        *self.name != self.saved.name
+    }
+}
+
 impl Source {
     pub fn new(spec: RestoreSpec, series: Series, key: PointKey, point: Point) -> Source {
         let indexes = point.topics.iter().enumerate().map(|(index, topic)| (topic.id, index)).collect();

@@ -50,7 +50,7 @@ pub fn warnings(
     if has_access_data(&image.access().parts()) {
         warnings.push(of_topics(
             &targets,
-            is_renamed,
+            |target| target.is_renamed(),
             "the ACLs of the old name, also those that deny, do not apply",
         ));
     }
@@ -60,13 +60,13 @@ pub fn warnings(
             of_access(&source.point, image).filter(|_| *with_access),
             Some("restart all clients afterwards, because the offsets after the point are used again"),
         ],
-        RestoreScope::Topics(_) => vec![
-            of_delayed_records(&source.point),
-            of_schemas(source, request, image),
-            (source.spec.with_groups && targets.iter().any(|target| !target.saved.is_internal && !is_renamed(target))).then_some(
-                "a queue of these topics resumes at its first unfinished job, so later jobs that were finished run again",
-            ),
-        ],
+        RestoreScope::Topics(_) => {
+            vec![
+                of_delayed_records(&source.point),
+                of_schemas(source, request, image),
+                of_queues(source, &targets),
+            ]
+        }
     };
     warnings.extend(texts.into_iter().map(|text| text.map(str::to_owned)));
     warnings.into_iter().flatten().collect()
@@ -82,10 +82,6 @@ fn of_topics(targets: &[Target<'_>], is_meant: impl Fn(&Target<'_>) -> bool, tex
         }
         _ => Some(format!("{}: {text}", names.join(", "))),
     }
-}
-
-fn is_renamed(target: &Target<'_>) -> bool {
-    *target.name != target.saved.name
 }
 
 /// A client may have created the topic again after its deletion, so that the point has only the new one.
@@ -116,6 +112,13 @@ fn of_access(point: &Point, image: &MetadataImage) -> Option<&'static str> {
     )
 }
 
+fn of_queues(source: &Source, targets: &[Target<'_>]) -> Option<&'static str> {
+    let keeps_name = targets.iter().any(|target| !target.saved.is_internal && !target.is_renamed());
+    (source.spec.with_groups && keeps_name).then_some(
+        "if a queue reads these topics, it resumes at its first unfinished job, and repeats all later ones",
+    )
+}
+
 fn of_delayed_records(point: &Point) -> Option<&'static str> {
     (point.internal_topic(DELAYED_TOPIC)?.bytes() > 0).then_some(
         "any delayed records that were waiting for these topics return only with the whole cluster",
@@ -127,16 +130,13 @@ fn of_schemas(
     request: &v1::RestoreBackupRequest,
     image: &MetadataImage,
 ) -> Option<&'static str> {
-    source.point.internal_topic(SCHEMAS_TOPIC)?;
-    let is_foreign = image.cluster_id().is_none_or(|own| *own.0 != source.series.cluster_id);
-    let has_registry = image.topic(SCHEMAS_TOPIC).is_some_and(|topic| !topic.is_restoring());
-    match (has_registry || request.without_schemas, is_foreign) {
-        (false, _) => None,
-        (true, true) => Some(
+    let saved = source.point.internal_topic(SCHEMAS_TOPIC)?;
+    match image.topic(SCHEMAS_TOPIC).filter(|topic| !topic.is_restoring()) {
+        Some(own) if own.id == saved.id => {
+            Some("the registry stays as it is, so a schema that it has lost or never had does not return")
+        }
+        _ => request.without_schemas.then_some(
             "the schemas of the point are not added, so records may name schemas that this cluster lacks",
         ),
-        (true, false) => {
-            Some("the registry stays as it is, so schemas that were deleted permanently do not return")
-        }
     }
 }
