@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::{fs, io};
+use thalweg_backup::{Extent, LastBatch, ObjectId, Point, PointId, SavedPartition, SavedTopic};
 use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
 use thalweg_core::compression::Compression;
 use thalweg_core::group::GroupId;
@@ -12,7 +13,9 @@ use thalweg_core::transaction::{
     EndMarker, EpochChange, Outcome, ProducerIdentity, TransactionMetadata, TransactionRecord, TransactionState,
     TransactionalId,
 };
-use thalweg_core::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName};
+use thalweg_core::{
+    LeaderEpoch, MetadataVersion, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
+};
 
 fn main() -> io::Result<()> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
@@ -77,7 +80,40 @@ fn main() -> io::Result<()> {
     write(&corpus.join("first_batches"), "one", &[&[1; 16][..], &[0; 20]].concat())?;
     write(&corpus.join("first_batches"), "summary", &[&[1; 16][..], &[0; 48]].concat())?;
     println!("wrote the seeds under {}", corpus.display());
+    let mut point = Vec::new();
+    thalweg_core::msgpack::write(&mut point, &restore_point());
+    write(&corpus.join("backup"), "point", &point)?;
+    write(&corpus.join("backup"), "name", b"1700000000002-1700000000001-1700000000003-partial")?;
     Ok(())
+}
+
+/// A point with one extent.
+fn restore_point() -> Point {
+    let extent = Extent {
+        object: ObjectId { point: PointId(1), random: 2 },
+        position: 3,
+        len: 70,
+        crc: 4,
+        is_shared: true,
+        base: Offset(0),
+        last: LastBatch { end: Offset(5), leader_epoch: LeaderEpoch(0), crc: 6 },
+    };
+    let topic = SavedTopic {
+        id: TopicId([1; 16]),
+        name: TopicName::new("t").expect("the name is valid"),
+        is_internal: false,
+        overrides: [("retention.ms".to_owned(), "7".to_owned())].into(),
+        replication_factor: 3,
+        is_excluded: false,
+        partitions: vec![SavedPartition { end: Offset(5), extents: vec![extent], ..Default::default() }],
+    };
+    Point {
+        metadata_version: MetadataVersion(8),
+        leadership: None,
+        feature_level: 19,
+        topics: vec![topic],
+        access: Some(vec![Vec::new()]),
+    }
 }
 
 /// A record with a value in each field.

@@ -21,7 +21,7 @@ const TERMS = {
   "guides/clients": ["backpressure"],
   "guides/everyday-work": ["replay", "TTL"],
   "guides/schemas": ["schema evolution"],
-  "guides/restore": ["disaster recovery"],
+  "guides/disaster-recovery": ["disaster recovery", "point-in-time restore", "RPO"],
   "guides/recovery": ["high availability"],
   "guides/zones": ["rack awareness"],
   "guides/scale": ["decommission"],

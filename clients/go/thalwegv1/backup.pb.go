@@ -632,7 +632,9 @@ type RestoreBackupRequest struct {
 	// Whether `topics` are restored without the schemas of their cluster.
 	WithoutSchemas bool `protobuf:"varint,10,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
 	// Checks the request and describes the restore, but changes nothing.
-	ValidateOnly  bool `protobuf:"varint,11,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,11,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Whether groups and queues are left out, so that the restore does not read the saved `__consumer_offsets`.
+	WithoutGroups bool `protobuf:"varint,12,opt,name=without_groups,json=withoutGroups,proto3" json:"without_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -744,6 +746,13 @@ func (x *RestoreBackupRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *RestoreBackupRequest) GetWithoutGroups() bool {
+	if x != nil {
+		return x.WithoutGroups
+	}
+	return false
+}
+
 // The plan of a restore.
 type RestoreBackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -849,7 +858,9 @@ type RestoredTopic struct {
 	// The size of its records.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// Whether it has `backup.enable=false`, and so returns without records.
-	IsExcluded    bool `protobuf:"varint,6,opt,name=is_excluded,json=isExcluded,proto3" json:"is_excluded,omitempty"`
+	IsExcluded bool `protobuf:"varint,6,opt,name=is_excluded,json=isExcluded,proto3" json:"is_excluded,omitempty"`
+	// Its id in the point.
+	SourceId      string `protobuf:"bytes,7,opt,name=source_id,json=sourceId,proto3" json:"source_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -924,6 +935,13 @@ func (x *RestoredTopic) GetIsExcluded() bool {
 		return x.IsExcluded
 	}
 	return false
+}
+
+func (x *RestoredTopic) GetSourceId() string {
+	if x != nil {
+		return x.SourceId
+	}
+	return ""
 }
 
 // Asks for the state of the restore.
@@ -1324,7 +1342,7 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\x19ListRestorePointsResponse\x120\n" +
 	"\x06points\x18\x01 \x03(\v2\x18.thalweg.v1.RestorePointR\x06points\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x12\x1c\n" +
-	"\tlocations\x18\x03 \x03(\tR\tlocations\"\xb8\x04\n" +
+	"\tlocations\x18\x03 \x03(\tR\tlocations\"\xdf\x04\n" +
 	"\x14RestoreBackupRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12K\n" +
 	"\tnew_names\x18\x02 \x03(\v2..thalweg.v1.RestoreBackupRequest.NewNamesEntryR\bnewNames\x12#\n" +
@@ -1338,7 +1356,8 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\x0ewithout_access\x18\t \x01(\bR\rwithoutAccess\x12'\n" +
 	"\x0fwithout_schemas\x18\n" +
 	" \x01(\bR\x0ewithoutSchemas\x12#\n" +
-	"\rvalidate_only\x18\v \x01(\bR\fvalidateOnly\x1a;\n" +
+	"\rvalidate_only\x18\v \x01(\bR\fvalidateOnly\x12%\n" +
+	"\x0ewithout_groups\x18\f \x01(\bR\rwithoutGroups\x1a;\n" +
 	"\rNewNamesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
@@ -1354,7 +1373,7 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\vtopic_count\x18\x04 \x01(\rR\n" +
 	"topicCount\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x1b\n" +
-	"\tis_joined\x18\x06 \x01(\bR\bisJoined\"\xca\x01\n" +
+	"\tis_joined\x18\x06 \x01(\bR\bisJoined\"\xe7\x01\n" +
 	"\rRestoredTopic\x12\x1f\n" +
 	"\vsource_name\x18\x01 \x01(\tR\n" +
 	"sourceName\x12\x12\n" +
@@ -1365,7 +1384,8 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\x12replication_factor\x18\x04 \x01(\x05R\x11replicationFactor\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x1f\n" +
 	"\vis_excluded\x18\x06 \x01(\bR\n" +
-	"isExcluded\"\x18\n" +
+	"isExcluded\x12\x1b\n" +
+	"\tsource_id\x18\a \x01(\tR\bsourceId\"\x18\n" +
 	"\x16DescribeRestoreRequest\"\xaa\x02\n" +
 	"\x17DescribeRestoreResponse\x12\x1d\n" +
 	"\n" +

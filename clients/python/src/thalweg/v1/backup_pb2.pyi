@@ -106,7 +106,7 @@ class ListRestorePointsResponse(_message.Message):
     def __init__(self, points: _Optional[_Iterable[_Union[RestorePoint, _Mapping]]] = ..., total: _Optional[int] = ..., locations: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RestoreBackupRequest(_message.Message):
-    __slots__ = ("topics", "new_names", "except_topics", "cluster_id", "point_id", "time_ms", "allow_partial", "replication_factor", "without_access", "without_schemas", "validate_only")
+    __slots__ = ("topics", "new_names", "except_topics", "cluster_id", "point_id", "time_ms", "allow_partial", "replication_factor", "without_access", "without_schemas", "validate_only", "without_groups")
     class NewNamesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +125,7 @@ class RestoreBackupRequest(_message.Message):
     WITHOUT_ACCESS_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_GROUPS_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     new_names: _containers.ScalarMap[str, str]
     except_topics: _containers.RepeatedScalarFieldContainer[str]
@@ -136,7 +137,8 @@ class RestoreBackupRequest(_message.Message):
     without_access: bool
     without_schemas: bool
     validate_only: bool
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_names: _Optional[_Mapping[str, str]] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., point_id: _Optional[int] = ..., time_ms: _Optional[int] = ..., allow_partial: bool = ..., replication_factor: _Optional[int] = ..., without_access: bool = ..., without_schemas: bool = ..., validate_only: bool = ...) -> None: ...
+    without_groups: bool
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_names: _Optional[_Mapping[str, str]] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., point_id: _Optional[int] = ..., time_ms: _Optional[int] = ..., allow_partial: bool = ..., replication_factor: _Optional[int] = ..., without_access: bool = ..., without_schemas: bool = ..., validate_only: bool = ..., without_groups: bool = ...) -> None: ...
 
 class RestoreBackupResponse(_message.Message):
     __slots__ = ("restore_id", "point", "topics", "topic_count", "warnings", "is_joined")
@@ -155,20 +157,22 @@ class RestoreBackupResponse(_message.Message):
     def __init__(self, restore_id: _Optional[int] = ..., point: _Optional[_Union[RestorePoint, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[RestoredTopic, _Mapping]]] = ..., topic_count: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., is_joined: bool = ...) -> None: ...
 
 class RestoredTopic(_message.Message):
-    __slots__ = ("source_name", "name", "partitions", "replication_factor", "bytes", "is_excluded")
+    __slots__ = ("source_name", "name", "partitions", "replication_factor", "bytes", "is_excluded", "source_id")
     SOURCE_NAME_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     IS_EXCLUDED_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_ID_FIELD_NUMBER: _ClassVar[int]
     source_name: str
     name: str
     partitions: int
     replication_factor: int
     bytes: int
     is_excluded: bool
-    def __init__(self, source_name: _Optional[str] = ..., name: _Optional[str] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bytes: _Optional[int] = ..., is_excluded: bool = ...) -> None: ...
+    source_id: str
+    def __init__(self, source_name: _Optional[str] = ..., name: _Optional[str] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bytes: _Optional[int] = ..., is_excluded: bool = ..., source_id: _Optional[str] = ...) -> None: ...
 
 class DescribeRestoreRequest(_message.Message):
     __slots__ = ()
