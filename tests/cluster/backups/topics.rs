@@ -1,7 +1,7 @@
 //! Restores of chosen topics into a running cluster.
 
 use super::{finish_jobs, numbers, read, replace, start, take_point};
-use crate::harness::{Commands, Dev, Store};
+use crate::harness::{Commands, Dev, RunningCommand, Store};
 
 #[test]
 fn dev_restores_a_topic_beside_the_original_without_any_setup() {
@@ -125,4 +125,31 @@ fn a_copy_does_not_wait_for_the_queues_of_its_original() {
     dev.ok("backup restore t=copy");
     let described = dev.ok("topic describe copy");
     assert!(described.contains("retention.ms") && !described.contains("retention.queues"), "{described}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn dev_with_a_relative_folder_can_verify_its_points() {
+    let home = tempfile::tempdir().unwrap();
+    let up = "../".repeat(std::env::current_dir().unwrap().components().count());
+    let relative = format!("{up}{}/data", home.path().display());
+    let dev = Dev::start_with(home, relative.into());
+    take_point(&dev);
+    dev.ok("backup verify");
+}
+
+#[test]
+#[ignore = "slow"]
+fn running_members_join_again_when_their_topic_is_restored() {
+    let dev = Dev::start();
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", &numbers(0..3));
+    dev.ok("group reset-offsets g --topic t --to-offset 2 --execute");
+    take_point(&dev);
+    let bootstrap = dev.addr().to_string();
+    let mut member = RunningCommand::start(&["consume", "t", "--group", "g", "--bootstrap", &bootstrap]);
+    assert_eq!(member.line(), b"2");
+    dev.ok("topic delete t");
+    dev.ok("backup restore t");
+    assert_eq!(member.line(), b"2");
 }

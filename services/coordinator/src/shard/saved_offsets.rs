@@ -51,13 +51,18 @@ impl Shard {
         }
         // Classic members would notice the restored topic only with their next refresh of the metadata.
         let subscribed = self.subscribed_topics(&group, topics);
-        let is_news = |change: &Change| {
-            let Change::Offset(name, ..) = change else { return false };
-            subscribed.contains(name)
-                && topics.image().topic(name.as_str()).is_some_and(|topic| topic.awaits_restored_offsets())
+        let restored_topic = |change: &Change| match change {
+            Change::Offset(name, ..) if subscribed.contains(name) => topics.image().topic(name.as_str()),
+            _ => None,
         };
-        if changes.iter().any(is_news) {
+        let restored = Vec::from_iter(changes.iter().filter_map(restored_topic));
+        if restored.iter().any(|topic| topic.awaits_restored_offsets()) {
             self.remove_classic_members(&group, topics, now, out);
+        }
+        // A restore can replace a topic within one heartbeat, and librdkafka then keeps its position in the other one.
+        let members = Vec::from_iter(self.group(&group).members.keys().cloned());
+        if restored.iter().any(|topic| topic.is_restoring()) && !members.is_empty() {
+            self.remove_members(&group, &members, topics, now, out);
         }
         self.apply(&group, changes, topics, now, out);
         self.answer(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);

@@ -396,6 +396,8 @@ fn object_store(args: &DevArgs) -> Result<thalweg_broker::StoreConfig, CliError>
     let mut store = args.store.config(Duration::from_secs(1))?;
     if store.location.is_none() {
         let folder = args.data_dir.join("object-store");
+        // The command line gets this path as a URL, to verify backups.
+        let folder = std::path::absolute(folder).map_err(CliError::failed)?;
         create_private_folder(&folder)?;
         store.location = Some(thalweg_broker::StoreLocation::Folder(folder));
     }

@@ -52,7 +52,7 @@ pub async fn choose(backups: &Backups, request: &v1::RestoreBackupRequest) -> Re
         newer_partial += 1;
     }
     Err(match newest_lack {
-        Some(lack) => invalid("allow_partial", format!("there is only a partial restore point: {lack}")),
+        Some(lack) => invalid("allow_partial", format!("no complete restore point is selected: {lack}")),
         None => {
             let names = request.topics.join(", ");
             let message =

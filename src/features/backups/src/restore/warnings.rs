@@ -91,7 +91,7 @@ fn of_generation(point: &Point, name: &str, image: &MetadataImage) -> Option<Str
         .deleted_topics()
         .find(|deleted| deleted.topic.name == chosen.name && deleted.topic.id != chosen.id)?;
     Some(format!(
-        "this is not the deleted topic {name}; to restore that one, name it by its id {}",
+        "this is not the deleted topic {name}; undelete that one, or if a point has it, name it by its id {}",
         other.topic.id
     ))
 }
