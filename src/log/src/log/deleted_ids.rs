@@ -262,9 +262,13 @@ impl Log {
         now: Timestamp,
     ) -> Result<IdPage, Box<dyn std::error::Error>> {
         let from = offsets.start;
-        let bound =
-            if from < self.last_stable_offset() { ReadBound::LastStable } else { ReadBound::HighWatermark };
-        let read = self.read(from, READ_BYTES, bound, true)?;
+        let mut bound = ReadBound::LastStable;
+        let mut read = self.read(from, READ_BYTES, bound, true)?;
+        if read.next_offset <= from {
+            // A transaction is open, or the high watermark is inside this batch, as it can be after a restart.
+            bound = ReadBound::LogEnd;
+            read = self.read(from, READ_BYTES, bound, true)?;
+        }
         let mut page = IdPage { ids: Vec::new(), next: read.next_offset };
         let mut undecided = 0;
         for batch in BatchIter::new(&read.data) {

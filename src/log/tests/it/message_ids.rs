@@ -156,6 +156,23 @@ fn id_files(disk: &SimStorage, log: &Log) -> usize {
     disk.list(&log.dir()).unwrap().iter().filter(|entry| entry.name.ends_with(".ids")).count()
 }
 
+/// After a restart, a leader's high watermark can be its log's start, which a trim has put inside a batch.
+#[test]
+fn ids_are_saved_while_the_high_watermark_is_inside_their_batch() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", small());
+    commit(&manager, &log, "a");
+    write(&log, "bcd", 0).unwrap();
+    flush(&manager, &log);
+    log.set_high_watermark(Offset(3));
+    assert!(log.raise_log_start(Offset(3)));
+    log.finish_raising_log_start();
+    log.set_high_watermark(Offset(4));
+    log.delete_records(Offset(4)).unwrap();
+    load(&log, 0);
+    assert_eq!(write(&log, "abcd", 0), Ok(vec![0, 1, 2, 3]));
+}
+
 #[test]
 fn ids_outlive_each_kind_of_deletion_until_their_window_ends() {
     fn retain(log: &Log, config: LogConfig) {
