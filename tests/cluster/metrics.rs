@@ -42,10 +42,11 @@ fn metrics_match_the_docs() {
         ],
         broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         metrics: true,
-        variables: store.variables(),
+        variables: [store.variables(), vec![("THALWEG_BACKUP".to_owned(), store.url.clone())]].concat(),
         ..Setup::default()
     });
     cluster.create_topic("events", 2, &["remote.storage.enable=true", "key.schema.validation=id"]);
+    cluster.cli(&["backup", "create"]).run().ok();
     cluster.cli(&["produce", "events"]).input("one\ntwo\nthree\n").run().ok();
     let consume =
         ["consume", "events", "--group", "readers", "--auto-offset-reset", "earliest", "--max-records", "3"];

@@ -86,22 +86,21 @@ fn stored_seed(bug: Bug) -> Plan {
     let with_safeguards = Plan::new;
     let without_safeguards = |seed| Plan { safeguards_disabled: true, ..with_safeguards(seed) };
     match bug {
+        Bug::FollowerServesUncommitted => without_safeguards(28),
         Bug::MarkerBeforeDecision => without_safeguards(22),
         Bug::WriteWithoutJoining => without_safeguards(10),
-        Bug::NextMarkerDecides => without_safeguards(15),
-        Bug::AckBeforeSync => without_safeguards(8),
         Bug::UnfencedOwner => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
-        Bug::LostMarkerStays | Bug::RestoreTearsTransactions => without_safeguards(5),
-        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted | Bug::InSyncWithoutEnd => {
-            without_safeguards(3)
-        }
-        Bug::NoDeduplication
+        Bug::LostMarkerStays => without_safeguards(5),
+        Bug::HighWatermarkAhead | Bug::InSyncWithoutEnd => without_safeguards(3),
+        Bug::AckBeforeSync
+        | Bug::RestoreTearsTransactions
+        | Bug::NoDeduplication
         | Bug::TrustsAbortIndex
         | Bug::CommitOfAnybody
         | Bug::MoveBeforeGivenBack
         | Bug::DeliveryWithNewEpoch => without_safeguards(2),
-        Bug::TopicKnownByName => with_safeguards(12),
+        Bug::TopicKnownByName => with_safeguards(2),
         _ => without_safeguards(1),
     }
 }

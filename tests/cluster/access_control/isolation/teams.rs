@@ -68,6 +68,8 @@ impl Teams {
             ("THALWEG_ACCESS_CONTROL", "required".to_owned()),
             ("THALWEG_ADMIN_TOKEN_FILE", token_file.display().to_string()),
             ("THALWEG_OBJECT_STORE", format!("file://{}", store.display())),
+            ("THALWEG_BACKUP", format!("file://{}", store.display())),
+            ("THALWEG_BACKUP_INTERVAL", "0s".to_owned()),
             ("THALWEG_OFFSETS_TOPIC_PARTITIONS", "1".to_owned()),
             ("THALWEG_TRANSACTIONS_TOPIC_PARTITIONS", "1".to_owned()),
         ];
