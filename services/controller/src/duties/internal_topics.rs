@@ -11,6 +11,7 @@ use std::time::Duration;
 use thalweg_core::config::Overrides;
 use thalweg_core::delay::MAX_SHARDS;
 use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_core::metadata::backup::RestoreScope;
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_core::metadata::features::{DELAYS_LEVEL, SCHEMAS_LEVEL, TRANSACTIONS_LEVEL};
 use thalweg_core::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
@@ -264,6 +265,8 @@ enum Next {
     AwaitReports,
     /// The metadata was lost, and a user has not said that there is no earlier topic.
     AwaitEarlier,
+    /// A whole cluster is being restored from a backup, which may bring the topic.
+    AwaitRestore,
     /// A user's topic has the name. It was created before the name was reserved.
     NameTaken,
     /// Create the topic.
@@ -277,6 +280,7 @@ fn next(image: &MetadataImage, wanted: InternalTopicSpec, is_needed: bool) -> Ne
         _ if image.feature_level() < wanted.needed_level() => Next::AwaitLevel,
         Some(topic) if topic.internal => Next::Nothing,
         Some(_) => Next::NameTaken,
+        None if wanted.has_users_data() && restores_cluster(image) => Next::AwaitRestore,
         None if image.coordinators().len() == 0 && wanted.name != DELAYED_TOPIC => Next::AwaitCoordinator,
         None if replica_takers(image) < replicas => Next::AwaitBrokers,
         None if wanted.has_users_data()
@@ -286,6 +290,10 @@ fn next(image: &MetadataImage, wanted: InternalTopicSpec, is_needed: bool) -> Ne
         }
         None => Next::Create,
     }
+}
+
+fn restores_cluster(image: &MetadataImage) -> bool {
+    image.running_restore().is_some_and(|restore| matches!(restore.spec.scope, RestoreScope::Cluster { .. }))
 }
 
 /// The number of brokers that can take a replica.
@@ -313,6 +321,7 @@ fn log_wait(next: Next, image: &MetadataImage, wanted: InternalTopicSpec) {
         | Next::AwaitCoordinator
         | Next::AwaitReports
         | Next::AwaitEarlier
+        | Next::AwaitRestore
         | Next::Create => {}
     }
 }
@@ -355,6 +364,10 @@ impl InternalTopicSpec {
                 let message = format!(
                     "{name} is not created while brokers are down that may have an earlier one; start or unregister them"
                 );
+                ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+            }
+            Next::AwaitRestore => {
+                let message = format!("{users} wait until the restore from a backup has ended; retry");
                 ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
             }
             Next::AwaitEarlier => {
@@ -411,10 +424,12 @@ fn create(wanted: InternalTopicSpec, id: [u8; 16], seed: u64) -> Command {
 mod tests {
     use super::*;
     use thalweg_core::metadata::apply;
+    use thalweg_core::metadata::backup::{BackupChange, RestoreSpec};
     use thalweg_core::metadata::command::{
         BrokerRef, DrainBroker, InitCluster, RegisterBroker, RegisterCoordinator,
     };
-    use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion};
+    use thalweg_core::metadata::features::BACKUP_LEVEL;
+    use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion, Timestamp};
 
     const WANTED: InternalTopicSpec =
         InternalTopicSpec { name: OFFSETS_TOPIC, users: "groups", partitions: 5, replication_factor: 3 };
@@ -479,6 +494,32 @@ mod tests {
             run(&mut image, Command::FenceBroker(BrokerRef { id, epoch }));
             assert_eq!(next(&image, wanted, true), expected);
         }
+    }
+
+    /// A request that was noted then would create the topic after a cancellation, and prevent the next restore.
+    #[test]
+    fn a_restore_of_the_cluster_holds_back_the_topics_that_it_may_bring() {
+        let mut image = founded_at(BACKUP_LEVEL);
+        coordinator(&mut image);
+        (0..3).for_each(|id| broker(&mut image, id));
+        let restore = RestoreSpec {
+            id: 1,
+            request_hash: 0,
+            resolved_hash: 0,
+            begun_at: Timestamp(0),
+            point: String::new(),
+            source_cluster: String::new(),
+            scope: RestoreScope::Cluster { except: Vec::new(), with_access: true },
+            with_groups: true,
+            min_internal_replicas: 1,
+            min_replicas: 1,
+            max_replicas: 1,
+        };
+        run(&mut image, Command::Backup(BackupChange::BeginRestore(restore)));
+        for name in [SCHEMAS_TOPIC, DELAYED_TOPIC] {
+            assert_eq!(next(&image, InternalTopicSpec { name, ..WANTED }, true), Next::AwaitRestore);
+        }
+        assert_eq!(next(&image, WANTED, true), Next::Create);
     }
 
     #[test]
