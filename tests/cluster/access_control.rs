@@ -15,6 +15,7 @@ mod isolation;
 mod jobs;
 pub mod kafka_logins;
 mod kafka_rights;
+mod mirrors;
 mod names;
 mod oidc;
 mod owners;

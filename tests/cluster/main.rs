@@ -36,6 +36,7 @@ mod kill_rounds;
 mod many_partitions;
 mod message_ids;
 mod metrics;
+mod mirrors;
 mod operator;
 mod plain_clients;
 mod queues;

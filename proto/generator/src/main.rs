@@ -31,6 +31,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/schema.proto",
     "thalweg/v1/transaction.proto",
     "thalweg/v1/backup.proto",
+    "thalweg/v1/mirror.proto",
     "thalweg/internal/v1/controller.proto",
     "thalweg/internal/v1/classic.proto",
     "thalweg/internal/v1/coordinator.proto",
@@ -42,6 +43,7 @@ const FILES: &[&str] = &[
     "thalweg/internal/v1/schema.proto",
     "thalweg/internal/v1/transaction.proto",
     "thalweg/internal/v1/backup.proto",
+    "thalweg/internal/v1/mirror.proto",
 ];
 
 /// The messages with secrets. `secrets.rs` prints them without their fields.
@@ -52,6 +54,7 @@ const WITH_SECRETS: &[&str] = &[
     "thalweg.v1.ChangePasswordRequest",
     "thalweg.v1.LoginRequest",
     "thalweg.v1.LoginResponse",
+    "thalweg.v1.MirrorSource",
     "thalweg.internal.v1.HashedPassword",
     "thalweg.internal.v1.ScramKeys",
 ];

@@ -2,6 +2,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::AddAccessRulesRequest>() { const FIELDS: &[Field] = &[counted(1, "rules", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::AddOffsetsRequest>() { const FIELDS: &[Field] = &[inside(4, &[counted(5, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterConfigsRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::AlterMirrorRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(1, "bootstrap", &[])]), inside(3, &[counted(1, "topics", &[]), counted(2, "excluded_topics", &[]), counted(3, "groups", &[]), counted(9, "configs", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterRolesRequest>() { const FIELDS: &[Field] = &[counted(1, "add", &[]), counted(2, "remove", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CancelDelayedRecordsRequest>() { const FIELDS: &[Field] = &[counted(2, "ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CheckAccessRequest>() { const FIELDS: &[Field] = &[counted(6, "managed_principals", &[])]; return FIELDS; }
@@ -9,6 +10,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::CommitOffsetsRequest>() { const FIELDS: &[Field] = &[counted(5, "offsets", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[]), counted(20, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureSubjectRequest>() { const FIELDS: &[Field] = &[counted(3, "unset", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::CreateMirrorRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(1, "bootstrap", &[])]), inside(3, &[counted(1, "topics", &[]), counted(2, "excluded_topics", &[]), counted(3, "groups", &[]), counted(9, "configs", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::CreatePartitionsRequest>() { const FIELDS: &[Field] = &[counted(3, "assignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreateTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[counted(4, "configs", &[]), counted(5, "assignments", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::DecodeRecordsRequest>() { const FIELDS: &[Field] = &[records(1, "records", &[headers(3, "headers", &[])])]; return FIELDS; }
@@ -37,6 +39,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::PollRequest>() { const FIELDS: &[Field] = &[counted(8, "seek", &[]), counted(9, "paused", &[]), inside(10, &[counted(1, "topics", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::ProduceRequest>() { const FIELDS: &[Field] = &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::ProduceStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])])]; return FIELDS; }
+    if request == TypeId::of::<v1::PromoteMirrorRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ReassignPartitionsRequest>() { const FIELDS: &[Field] = &[counted(1, "reassignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ReceiveRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RegisterSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }

@@ -3677,6 +3677,9 @@ pub struct RestoreOffsets {
     /// Whether the id is that of a queue. It continues at these offsets, in topics that are being restored.
     #[prost(bool, tag = "4")]
     pub is_queue: bool,
+    /// Set if a mirror has copied the offsets. Only those of its topics are committed then.
+    #[prost(enumeration = "MirroredOffsets", tag = "5")]
+    pub mirrored: i32,
 }
 /// Cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3780,6 +3783,39 @@ pub mod group_reply {
         /// The answer of the owner of __schemas.
         #[prost(message, tag = "32")]
         SchemaLog(super::SchemaLogReply),
+    }
+}
+/// The stage at which a mirror has copied offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MirroredOffsets {
+    /// They are not from a mirror.
+    Unspecified = 0,
+    /// While their topics are copied.
+    Running = 1,
+    /// During the promotion of their topics.
+    Final = 2,
+}
+impl MirroredOffsets {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MIRRORED_OFFSETS_UNSPECIFIED",
+            Self::Running => "MIRRORED_OFFSETS_RUNNING",
+            Self::Final => "MIRRORED_OFFSETS_FINAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MIRRORED_OFFSETS_UNSPECIFIED" => Some(Self::Unspecified),
+            "MIRRORED_OFFSETS_RUNNING" => Some(Self::Running),
+            "MIRRORED_OFFSETS_FINAL" => Some(Self::Final),
+            _ => None,
+        }
     }
 }
 /// Generated client implementations.
@@ -6404,6 +6440,362 @@ pub mod backup_peer_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "thalweg.internal.v1.BackupPeerService";
     impl<T> tonic::server::NamedService for BackupPeerServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// A mirror.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetMirrorStatusRequest {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// One broker's part of a mirror.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetMirrorStatusResponse {
+    /// The topics of which it leads partitions. `partitions` is their number.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<super::super::v1::MirrorTopic>,
+    /// As in MirrorDescription. Only the first active broker knows this and the next fields.
+    #[prost(int64, optional, tag = "2")]
+    pub offsets_age_ms: ::core::option::Option<i64>,
+    /// As in MirrorDescription.
+    #[prost(string, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in MirrorDescription.
+    #[prost(string, repeated, tag = "4")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Topics that are being promoted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CloseMirrorPartitionsRequest {
+    /// Their ids.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The broker first waits for this version of the metadata.
+    #[prost(uint64, tag = "2")]
+    pub metadata_version: u64,
+    /// Whether to abort the open transactions.
+    #[prost(bool, tag = "3")]
+    pub abort: bool,
+}
+/// The partitions whose records are all committed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CloseMirrorPartitionsResponse {
+    /// The partitions.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<ClosedMirrorPartition>,
+}
+/// A partition that copies no more.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClosedMirrorPartition {
+    /// The topic's id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The epoch in which the broker leads it.
+    #[prost(int32, tag = "3")]
+    pub leader_epoch: i32,
+    /// The end of its copied records.
+    #[prost(int64, tag = "4")]
+    pub end: i64,
+    /// The leader epoch of the last one; -1 if it has none.
+    #[prost(int32, tag = "5")]
+    pub last_epoch: i32,
+    /// The transactions that the promotion has aborted.
+    #[prost(message, repeated, tag = "6")]
+    pub aborted: ::prost::alloc::vec::Vec<super::super::v1::AbortedMirrorTransaction>,
+}
+/// Generated client implementations.
+pub mod mirror_peer_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The calls between brokers about mirrors.
+    #[derive(Debug, Clone)]
+    pub struct MirrorPeerServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorPeerServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorPeerServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorPeerServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorPeerServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Tells what this broker knows about a mirror's progress.
+        pub async fn get_mirror_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetMirrorStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetMirrorStatusResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.MirrorPeerService/GetMirrorStatus";
+            let method = GrpcMethod::new("thalweg.internal.v1.MirrorPeerService", "GetMirrorStatus");
+            let codec = crate::unary::Codec::decoding::<super::GetMirrorStatusResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Reports the ends of the partitions that this broker leads, in topics that are being promoted.
+        pub async fn close_mirror_partitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CloseMirrorPartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseMirrorPartitionsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.MirrorPeerService/CloseMirrorPartitions";
+            let method = GrpcMethod::new("thalweg.internal.v1.MirrorPeerService", "CloseMirrorPartitions");
+            let codec = crate::unary::Codec::decoding::<super::CloseMirrorPartitionsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_peer_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorPeerServiceServer.
+    #[async_trait]
+    pub trait MirrorPeerService: std::marker::Send + std::marker::Sync + 'static {
+        /// Tells what this broker knows about a mirror's progress.
+        async fn get_mirror_status(
+            &self,
+            request: tonic::Request<super::GetMirrorStatusRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetMirrorStatusResponse>,
+            tonic::Status,
+        >;
+        /// Reports the ends of the partitions that this broker leads, in topics that are being promoted.
+        async fn close_mirror_partitions(
+            &self,
+            request: tonic::Request<super::CloseMirrorPartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CloseMirrorPartitionsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The calls between brokers about mirrors.
+    #[derive(Debug)]
+    pub struct MirrorPeerServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorPeerServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorPeerServiceServer<T>
+    where
+        T: MirrorPeerService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
+            match req.uri().path() {
+                "/thalweg.internal.v1.MirrorPeerService/GetMirrorStatus" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::get_mirror_status(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.internal.v1.MirrorPeerService/CloseMirrorPartitions" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::close_mirror_partitions(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorPeerServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.internal.v1.MirrorPeerService";
+    impl<T> tonic::server::NamedService for MirrorPeerServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

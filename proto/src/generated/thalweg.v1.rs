@@ -9116,6 +9116,8 @@ pub enum ProblemKind {
     HeldRetention = 9,
     /// The newest complete restore point is too old, or a restore cannot continue.
     Backup = 10,
+    /// A mirror cannot copy something, or its copy lacks something.
+    Mirror = 11,
 }
 impl ProblemKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -9135,6 +9137,7 @@ impl ProblemKind {
             Self::ObjectStore => "PROBLEM_KIND_OBJECT_STORE",
             Self::HeldRetention => "PROBLEM_KIND_HELD_RETENTION",
             Self::Backup => "PROBLEM_KIND_BACKUP",
+            Self::Mirror => "PROBLEM_KIND_MIRROR",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -9151,6 +9154,7 @@ impl ProblemKind {
             "PROBLEM_KIND_OBJECT_STORE" => Some(Self::ObjectStore),
             "PROBLEM_KIND_HELD_RETENTION" => Some(Self::HeldRetention),
             "PROBLEM_KIND_BACKUP" => Some(Self::Backup),
+            "PROBLEM_KIND_MIRROR" => Some(Self::Mirror),
             _ => None,
         }
     }
@@ -14044,6 +14048,734 @@ pub mod transaction_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "thalweg.v1.TransactionService";
     impl<T> tonic::server::NamedService for TransactionServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// How to reach the source of a mirror. No response contains its credentials.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct MirrorSource {
+    /// The HOST:PORT of 1 to 32 of its brokers, on their port for Kafka's protocol.
+    #[prost(string, repeated, tag = "1")]
+    pub bootstrap: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether to use TLS. It is implied by the next three fields.
+    #[prost(bool, tag = "2")]
+    pub tls: bool,
+    /// The CAs of its certificates, as PEM or DER. Empty: those that the brokers' machines trust.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub ca: ::prost::bytes::Bytes,
+    /// The certificate that the mirror shows, for mTLS.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub certificate: ::prost::bytes::Bytes,
+    /// The key of that certificate.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub key: ::prost::bytes::Bytes,
+    /// PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512. Empty: no login.
+    #[prost(string, tag = "6")]
+    pub sasl_mechanism: ::prost::alloc::string::String,
+    /// The user of the login.
+    #[prost(string, tag = "7")]
+    pub user: ::prost::alloc::string::String,
+    /// Its password.
+    #[prost(string, tag = "8")]
+    pub password: ::prost::alloc::string::String,
+}
+/// What a mirror copies. In a pattern, * stands for any text.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorSettings {
+    /// Patterns of the topics. Empty: all. Names that begin with two underscores are never copied.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Patterns of the topics to leave out. A topic that is copied already stays.
+    #[prost(string, repeated, tag = "2")]
+    pub excluded_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Patterns of the groups and queues whose offsets are copied. Empty: all.
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Copy no schemas.
+    #[prost(bool, tag = "4")]
+    pub without_schemas: bool,
+    /// The topic of the source's schema registry. Empty: __schemas, or else _schemas.
+    #[prost(string, tag = "5")]
+    pub schemas_topic: ::prost::alloc::string::String,
+    /// Also copy the access rules.
+    #[prost(bool, tag = "6")]
+    pub with_access_rules: bool,
+    /// The most bytes that each broker fetches in a second. 0: no limit.
+    #[prost(uint64, tag = "7")]
+    pub max_bytes_per_second: u64,
+    /// The replicas of new topics. 0: as at the source but at least 3, and at most the number of brokers.
+    #[prost(int32, tag = "8")]
+    pub replication_factor: i32,
+    /// Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy.
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub configs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// A mirror to create.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateMirrorRequest {
+    /// Its name: 1 to 64 letters, digits, ".", "_" or "-".
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its source.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<MirrorSource>,
+    /// What it copies.
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<MirrorSettings>,
+    /// Also turn the topics that the source has replaced into mirrors of it. Their divergent records are set aside.
+    #[prost(bool, tag = "4")]
+    pub failback: bool,
+}
+/// A new mirror.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateMirrorResponse {
+    /// The id of the source cluster.
+    #[prost(string, tag = "1")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// The number of the source's topics that match the patterns now.
+    #[prost(uint32, tag = "2")]
+    pub topic_count: u32,
+}
+/// A change of a mirror. Absent fields stay.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterMirrorRequest {
+    /// The mirror.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Replaces the addresses and all credentials. It must be the same cluster.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<MirrorSource>,
+    /// Replaces all settings.
+    #[prost(message, optional, tag = "3")]
+    pub settings: ::core::option::Option<MirrorSettings>,
+    /// Pauses or resumes it.
+    #[prost(bool, optional, tag = "4")]
+    pub paused: ::core::option::Option<bool>,
+    /// Removes the warnings of its topics.
+    #[prost(bool, tag = "5")]
+    pub clear_warnings: bool,
+}
+/// The mirror is changed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterMirrorResponse {}
+/// The mirrors to describe.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeMirrorsRequest {
+    /// One mirror. Empty: all.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+/// Mirrors.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeMirrorsResponse {
+    /// The mirrors, ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub mirrors: ::prost::alloc::vec::Vec<MirrorDescription>,
+}
+/// A mirror.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorDescription {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// MIRRORING, PAUSED or PROMOTED.
+    #[prost(enumeration = "MirrorState", tag = "2")]
+    pub state: i32,
+    /// The addresses of the source.
+    #[prost(string, repeated, tag = "3")]
+    pub bootstrap: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The id of the source cluster.
+    #[prost(string, tag = "4")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// What it copies.
+    #[prost(message, optional, tag = "5")]
+    pub settings: ::core::option::Option<MirrorSettings>,
+    /// Its topics, ordered by name.
+    #[prost(message, repeated, tag = "6")]
+    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
+    /// How long ago the copied group offsets were read at the source. Absent if that is not known.
+    #[prost(int64, optional, tag = "7")]
+    pub offsets_age_ms: ::core::option::Option<i64>,
+    /// What it cannot do now, apart from the problems of its topics: at most 100 entries.
+    #[prost(string, repeated, tag = "8")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What it leaves out on purpose: at most 100 entries.
+    #[prost(string, repeated, tag = "9")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A topic of a mirror.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorTopic {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its state.
+    #[prost(enumeration = "MirrorState", tag = "2")]
+    pub state: i32,
+    /// The number of its partitions.
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// The offsets that the source had at the last contact, and that are not committed here. Absent if a partition's
+    /// leader has had no contact.
+    #[prost(int64, optional, tag = "4")]
+    pub lag: ::core::option::Option<i64>,
+    /// The longest time since one of its partitions had all records of the source.
+    #[prost(int64, optional, tag = "5")]
+    pub lag_ms: ::core::option::Option<i64>,
+    /// Why it is not copied. Empty if it is.
+    #[prost(string, tag = "6")]
+    pub problem: ::prost::alloc::string::String,
+    /// What the copy lacks or may lack. They stay until they are cleared.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The transactions that its promotion has aborted: at most 1,000.
+    #[prost(message, repeated, tag = "8")]
+    pub aborted: ::prost::alloc::vec::Vec<AbortedMirrorTransaction>,
+    /// Whether its promotion has made the source read-only.
+    #[prost(bool, tag = "9")]
+    pub is_source_fenced: bool,
+}
+/// A transaction that was open in one partition when its topic was promoted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbortedMirrorTransaction {
+    /// The partition.
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    /// The transaction's producer.
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    /// The offset of its first record.
+    #[prost(int64, tag = "3")]
+    pub first_offset: i64,
+}
+/// A promotion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteMirrorRequest {
+    /// The mirror.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topics. Empty: all, and the mirror copies nothing new afterwards.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Do not call the source. Records that are not copied stay behind, and open transactions are aborted.
+    /// Otherwise a Thalweg source is made read-only, and a Kafka source must take no writes.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
+    /// Only check, and change nothing in either cluster.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+/// The result of a promotion.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteMirrorResponse {
+    /// The topics, with the lag that they had.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
+    /// What the promotion still waits for. Empty if it is complete.
+    #[prost(string, tag = "2")]
+    pub waiting_for: ::prost::alloc::string::String,
+    /// What stays behind at the source.
+    #[prost(string, repeated, tag = "3")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of groups and queues whose final offsets were copied.
+    #[prost(uint32, tag = "4")]
+    pub group_count: u32,
+}
+/// A topic to copy again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecopyMirrorTopicRequest {
+    /// The mirror.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+}
+/// The topic is set aside.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecopyMirrorTopicResponse {
+    /// The id under which its records are set aside.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+/// A mirror to delete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorRequest {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Also if it has not fenced its Thalweg source yet. That source then takes writes when it returns.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+}
+/// The mirror is deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorResponse {}
+/// The state of a mirror or of one of its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MirrorState {
+    /// Never sent.
+    Unspecified = 0,
+    /// It is copied.
+    Mirroring = 1,
+    /// The mirror is paused.
+    Paused = 2,
+    /// The topic differs from its source, or has data that cannot be copied.
+    Failed = 3,
+    /// A promotion of the topic has begun, and must be completed.
+    Promoting = 4,
+    /// Clients write to it.
+    Promoted = 5,
+}
+impl MirrorState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MIRROR_STATE_UNSPECIFIED",
+            Self::Mirroring => "MIRROR_STATE_MIRRORING",
+            Self::Paused => "MIRROR_STATE_PAUSED",
+            Self::Failed => "MIRROR_STATE_FAILED",
+            Self::Promoting => "MIRROR_STATE_PROMOTING",
+            Self::Promoted => "MIRROR_STATE_PROMOTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MIRROR_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MIRROR_STATE_MIRRORING" => Some(Self::Mirroring),
+            "MIRROR_STATE_PAUSED" => Some(Self::Paused),
+            "MIRROR_STATE_FAILED" => Some(Self::Failed),
+            "MIRROR_STATE_PROMOTING" => Some(Self::Promoting),
+            "MIRROR_STATE_PROMOTED" => Some(Self::Promoted),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod mirror_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
+    /// same offsets. Its topics are read-only until they are promoted.
+    ///
+    /// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    /// Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    #[derive(Debug, Clone)]
+    pub struct MirrorServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a mirror. The broker first connects to the source, and fails with POLICY_VIOLATION if it cannot.
+        pub async fn create_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.MirrorService/CreateMirror";
+            let method = GrpcMethod::new("thalweg.v1.MirrorService", "CreateMirror");
+            let codec = crate::unary::Codec::decoding::<super::CreateMirrorResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Changes, pauses or resumes a mirror.
+        pub async fn alter_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.MirrorService/AlterMirror";
+            let method = GrpcMethod::new("thalweg.v1.MirrorService", "AlterMirror");
+            let codec = crate::unary::Codec::decoding::<super::AlterMirrorResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Describes mirrors with their lag. It does not call their sources.
+        pub async fn describe_mirrors(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMirrorsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.MirrorService/DescribeMirrors";
+            let method = GrpcMethod::new("thalweg.v1.MirrorService", "DescribeMirrors");
+            let codec = crate::unary::Codec::decoding::<super::DescribeMirrorsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Ends the copy of topics, and lets clients write to them. If the response has `waiting_for`, call again.
+        pub async fn promote_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.MirrorService/PromoteMirror";
+            let method = GrpcMethod::new("thalweg.v1.MirrorService", "PromoteMirror");
+            let codec = crate::unary::Codec::decoding::<super::PromoteMirrorResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Sets a mirror topic aside. The mirror then copies it again from the start.
+        pub async fn recopy_mirror_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecopyMirrorTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecopyMirrorTopicResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.MirrorService/RecopyMirrorTopic";
+            let method = GrpcMethod::new("thalweg.v1.MirrorService", "RecopyMirrorTopic");
+            let codec = crate::unary::Codec::decoding::<super::RecopyMirrorTopicResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Deletes a mirror and its credentials. Its topics stay, and must all be promoted.
+        pub async fn delete_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.MirrorService/DeleteMirror";
+            let method = GrpcMethod::new("thalweg.v1.MirrorService", "DeleteMirror");
+            let codec = crate::unary::Codec::decoding::<super::DeleteMirrorResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
+    #[async_trait]
+    pub trait MirrorService: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a mirror. The broker first connects to the source, and fails with POLICY_VIOLATION if it cannot.
+        async fn create_mirror(
+            &self,
+            request: tonic::Request<super::CreateMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Changes, pauses or resumes a mirror.
+        async fn alter_mirror(
+            &self,
+            request: tonic::Request<super::AlterMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Describes mirrors with their lag. It does not call their sources.
+        async fn describe_mirrors(
+            &self,
+            request: tonic::Request<super::DescribeMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMirrorsResponse>,
+            tonic::Status,
+        >;
+        /// Ends the copy of topics, and lets clients write to them. If the response has `waiting_for`, call again.
+        async fn promote_mirror(
+            &self,
+            request: tonic::Request<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Sets a mirror topic aside. The mirror then copies it again from the start.
+        async fn recopy_mirror_topic(
+            &self,
+            request: tonic::Request<super::RecopyMirrorTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RecopyMirrorTopicResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a mirror and its credentials. Its topics stay, and must all be promoted.
+        async fn delete_mirror(
+            &self,
+            request: tonic::Request<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
+    /// same offsets. Its topics are read-only until they are promoted.
+    ///
+    /// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    /// Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    #[derive(Debug)]
+    pub struct MirrorServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorServiceServer<T>
+    where
+        T: MirrorService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
+            match req.uri().path() {
+                "/thalweg.v1.MirrorService/CreateMirror" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::create_mirror(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.MirrorService/AlterMirror" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::alter_mirror(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.MirrorService/DescribeMirrors" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_mirrors(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.MirrorService/PromoteMirror" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::promote_mirror(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.MirrorService/RecopyMirrorTopic" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::recopy_mirror_topic(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.MirrorService/DeleteMirror" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::delete_mirror(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.v1.MirrorService";
+    impl<T> tonic::server::NamedService for MirrorServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

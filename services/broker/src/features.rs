@@ -14,10 +14,13 @@ use thalweg_coordination::CoordinatorClient;
 use thalweg_core::ProducerId;
 use thalweg_core::access::Principal;
 use thalweg_core::batch::BatchError;
+use thalweg_core::config::Overrides;
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
+use thalweg_mirrors::{Destination, Mirrors, SourceRegistry};
 use thalweg_partition::tier::BrokerTier;
-use thalweg_proto::v1;
+use thalweg_proto::internal::v1::MirroredOffsets;
+use thalweg_proto::{ApiError, v1};
 use thalweg_queues::{HeldRetention, Queues};
 use thalweg_registry::Schemas;
 use thalweg_runtime::byte_budget::Charge;
@@ -49,6 +52,8 @@ pub struct Features {
     pub tiering: Arc<Tiering>,
     /// Restore points and restores.
     pub backups: Arc<Backups>,
+    /// Copies of other clusters.
+    pub mirrors: Arc<Mirrors>,
 }
 
 impl Features {
@@ -61,7 +66,7 @@ impl Features {
         backups: BackupSettings,
         supervisor: &Supervisor,
     ) -> Features {
-        let coordinators = Arc::new(CoordinatorClient::new(local, dialer));
+        let coordinators = Arc::new(CoordinatorClient::new(local, dialer.clone()));
 
         // These take part in writes, so they exist before the logs.
         let transactions = Arc::new(Transactions::new(local.clone(), coordinators.clone(), access));
@@ -84,6 +89,13 @@ impl Features {
         let backups = Arc::new(Backups::new(local.clone(), offsets.clone(), backups));
         let tiering =
             Arc::new(Tiering::new(local.clone(), logs.clone(), offsets, registry, config.store.is_default));
+        let destination = MirrorAdapter {
+            groups: groups.clone(),
+            queues: queues.clone(),
+            schemas: schemas.clone(),
+            tiering: tiering.clone(),
+        };
+        let mirrors = Arc::new(Mirrors::new(local.clone(), logs.clone(), Arc::new(destination), dialer));
         Features {
             logs,
             transactions,
@@ -95,6 +107,7 @@ impl Features {
             searches,
             tiering,
             backups,
+            mirrors,
         }
     }
 }
@@ -206,4 +219,72 @@ impl GroupOffsets for GroupsAdapter {
     ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
         self.0.commit_offsets(caller, request)
     }
+}
+
+/// Groups, queues, the registry and tiering, as mirrors use them.
+struct MirrorAdapter {
+    groups: Arc<Groups>,
+    queues: Arc<Queues>,
+    schemas: Arc<Schemas>,
+    tiering: Arc<Tiering>,
+}
+
+impl Destination for MirrorAdapter {
+    fn commit_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+        stage: MirroredOffsets,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        self.groups.mirror_offsets(caller, request, stage)
+    }
+
+    fn list_groups<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ListGroupsRequest,
+    ) -> CallFuture<'a, v1::ListGroupsResponse> {
+        without_charge(self.groups.list_groups(caller, request))
+    }
+
+    fn fetch_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::FetchOffsetsRequest,
+    ) -> CallFuture<'a, v1::FetchOffsetsResponse> {
+        without_charge(self.groups.fetch_offsets(caller, request))
+    }
+
+    fn describe_queue<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::DescribeQueueRequest,
+    ) -> CallFuture<'a, v1::DescribeQueueResponse> {
+        without_charge(self.queues.describe_queue(caller, request))
+    }
+
+    fn reset_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ResetOffsetsRequest,
+    ) -> CallFuture<'a, v1::ResetOffsetsResponse> {
+        without_charge(self.groups.reset_offsets(caller, request))
+    }
+
+    fn copy_schemas<'a>(&'a self, caller: &'a Caller, source: SourceRegistry) -> CallFuture<'a, Vec<String>> {
+        self.schemas.mirror(caller, source)
+    }
+
+    fn skip_uncopied_schema_ids<'a>(&'a self, caller: &'a Caller) -> CallFuture<'a, ()> {
+        self.schemas.skip_uncopied_ids(caller)
+    }
+
+    fn complete_settings(&self, settings: &mut Overrides) -> Result<(), ApiError> {
+        self.tiering.apply_default(settings)
+    }
+}
+
+/// Releases the memory budget of a response that is not sent to a client.
+fn without_charge<'a, T: 'a>(call: CallFuture<'a, (T, Charge)>) -> CallFuture<'a, T> {
+    Box::pin(async move { call.await.map(|(response, _)| response) })
 }

@@ -7,11 +7,12 @@ use crate::quorum::Quorum;
 use std::ops::Range;
 use thalweg_core::metadata::Command;
 use thalweg_core::metadata::features::DISTINCT_PRODUCER_IDS_LEVEL;
+use thalweg_core::metadata::limits::FIRST_DISTINCT_PRODUCER_ID;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_proto::ApiError;
 
 /// Where the ids of a cluster begin. Clusters of older versions have the ids below.
-const FIRST_IDS: Range<i64> = 1 << 32..1 << 50;
+const FIRST_IDS: Range<i64> = FIRST_DISTINCT_PRODUCER_ID..1 << 50;
 /// How many ids are skipped after a start of all controllers. An id with an owner keeps only 32 bits of its
 /// number, so a larger step would soon come back to ids that are in use.
 const SKIPPED_AT_A_START: Range<i64> = 1..1 << 28;

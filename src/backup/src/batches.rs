@@ -3,9 +3,9 @@
 use crate::{ExtentError, SavedPartition, Series};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, HEADER_LEN, crc_of};
+use thalweg_core::batch::{BatchError, BatchIter, HEADER_LEN, crc_of};
 use thalweg_core::group::records::RecordError;
-use thalweg_core::{LeaderEpoch, Offset, ProducerId};
+use thalweg_core::{Offset, ProducerId};
 
 /// The largest size of an internal topic's batch after decompression.
 const MAX_INFLATED_BYTES: usize = 64 << 20;
@@ -46,13 +46,6 @@ pub(crate) async fn replay(
 pub fn from_offset(batches: &Bytes, offset: Offset) -> Bytes {
     let earlier = BatchIter::new(batches).flatten().take_while(|batch| batch.header.next_offset() <= offset);
     batches.slice(earlier.map(|batch| batch.bytes.len()).sum::<usize>()..)
-}
-
-/// Gives a batch that this process has built its offset and its leader epoch.
-pub fn placed(batch: &[u8], base_offset: Offset, leader_epoch: LeaderEpoch) -> Bytes {
-    let header = BatchHeader::parse(batch).expect("a batch that was just built has a valid header");
-    let header = BatchHeader { base_offset, leader_epoch, ..header };
-    [&header.encode()[..], &batch[HEADER_LEN..]].concat().into()
 }
 
 /// The same batches with producer ids that no producer has. Equal ids stay equal.

@@ -117,7 +117,7 @@ impl SavedShard {
                 batch.append(now, Some(&key), value.as_deref(), &[]);
             }
             let count = batch.record_count();
-            all.push(batches::placed(&batch.finish(ProducerStamp::NONE), next, epoch));
+            all.push(thalweg_core::batch::placed(&batch.finish(ProducerStamp::NONE), next, epoch));
             next = next.advance(count.into());
         }
         all

@@ -90,6 +90,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Log(args) => records::log(&global, args),
         Command::Cluster(args) => admin::cluster(&global, args).await,
         Command::Backup(args) => admin::backup(&global, args).await,
+        Command::Mirror(args) => admin::mirror(&global, args).await,
         Command::Health(args) => admin::health(&global, args).await,
         Command::Bench(args) => traced("thalweg-bench", records::bench(&global, args)).await,
         Command::Cert(args) => admin::cert(&global, args.command),

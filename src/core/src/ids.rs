@@ -183,6 +183,14 @@ impl fmt::Display for ClusterId {
 #[serde(transparent)]
 pub struct TopicId(pub [u8; 16]);
 
+impl LeaderEpoch {
+    /// The epoch after this one.
+    #[must_use]
+    pub const fn next(self) -> LeaderEpoch {
+        LeaderEpoch(self.0.saturating_add(1))
+    }
+}
+
 impl fmt::Display for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))

@@ -110,11 +110,17 @@ pub enum Bug {
     PointOffsetsAhead,
     /// Expiry deletes all objects that were uploaded for an expired point, although later points need them.
     ExpiryDeletesNeededObjects,
+    /// After a change of leader, a mirror leaves out the first batch that it fetches.
+    MirrorLeavesGap,
+    /// A mirror commits the offsets of groups before it has the records.
+    MirrorOffsetsAhead,
+    /// A topic that a mirror has replaced still accepts writes.
+    FencedSourceTakesWrites,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 48] = [
+    pub const ALL: [Bug; 51] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -163,6 +169,9 @@ impl Bug {
         Bug::RestoreTearsTransactions,
         Bug::PointOffsetsAhead,
         Bug::ExpiryDeletesNeededObjects,
+        Bug::MirrorLeavesGap,
+        Bug::MirrorOffsetsAhead,
+        Bug::FencedSourceTakesWrites,
     ];
 
     /// The name of the bug.
@@ -216,6 +225,9 @@ impl Bug {
             Bug::RestoreTearsTransactions => "restore-tears-transactions",
             Bug::PointOffsetsAhead => "point-offsets-ahead",
             Bug::ExpiryDeletesNeededObjects => "expiry-deletes-needed-objects",
+            Bug::MirrorLeavesGap => "mirror-leaves-gap",
+            Bug::MirrorOffsetsAhead => "mirror-offsets-ahead",
+            Bug::FencedSourceTakesWrites => "fenced-source-takes-writes",
         }
     }
 

@@ -4,6 +4,8 @@
 //!   first bytes ─► Session::head ─► whole frame ─┬─► Session::greet ─► Authenticator ─► Response
 //!                                                └─► Session::begin ─► Operations ─► Response
 //! ```
+//! [`source`] is the client's side, for mirrors.
+//!
 //! This crate has no sockets, clocks or tasks, and no type of the library `kafka-wire` leaves it.
 #![forbid(unsafe_code)]
 
@@ -38,6 +40,7 @@ mod replicas;
 mod sasl;
 mod session;
 mod share;
+pub mod source;
 mod topics;
 mod transactions;
 

@@ -184,10 +184,12 @@ fn offset(
     let offset = found.offset - i64::from(wanted.timestamp == LATEST_TIERED);
     // Clients order positions by their epochs first, so an old record must have its own.
     let of_record = || call.operations.epoch_of_record(topic, partition, Offset(offset));
+    let at_end =
+        || call.operations.last_mirrored_epoch(topic, partition).map_or(found.leader_epoch, LeaderEpoch::get);
     let leader_epoch = match wanted.timestamp {
         _ if version < 4 => -1,
-        LATEST => found.leader_epoch,
-        _ => of_record().map_or(found.leader_epoch, LeaderEpoch::get),
+        LATEST => at_end(),
+        _ => of_record().map_or_else(at_end, LeaderEpoch::get),
     };
     Ok(message!(ListOffsetsPartitionResponse { timestamp: found.timestamp_ms, offset, leader_epoch }))
 }

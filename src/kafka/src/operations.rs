@@ -132,6 +132,10 @@ pub trait Operations: Send + Sync {
     /// The leader epoch of the record at an offset, if the broker leads the partition and knows it.
     fn epoch_of_record(&self, topic: &str, partition: i32, offset: Offset) -> Option<LeaderEpoch>;
 
+    /// The leader epoch of the last copied record, if the broker leads the partition and it is a mirror. Its next
+    /// records can have a lower epoch than its leader.
+    fn last_mirrored_epoch(&self, topic: &str, partition: i32) -> Option<LeaderEpoch>;
+
     /// The producers that the broker's replica of a partition knows, whether or not it leads.
     fn producers_of_replica(&self, topic: &str, partition: i32) -> Result<Vec<v1::ProducerState>, ApiError>;
 

@@ -43,6 +43,8 @@ pub struct LogConfig {
     pub cleanup_delete: bool,
     /// Whether `cleanup.policy` contains `compact`, so that offsets may have gaps. Default false.
     pub cleanup_compact: bool,
+    /// Whether records are or were copied from another cluster, so that offsets may have gaps. Default false.
+    pub is_mirrored: bool,
     /// `min.cleanable.dirty.ratio`, in thousandths: the share of a log that must be uncompacted before it is
     /// compacted. Default 500.
     pub min_cleanable_dirty_permille: u16,
@@ -103,6 +105,7 @@ impl Default for LogConfig {
             local_retention: None,
             cleanup_delete: true,
             cleanup_compact: false,
+            is_mirrored: false,
             min_cleanable_dirty_permille: 500,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: None,

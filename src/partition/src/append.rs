@@ -156,6 +156,20 @@ fn check_writable(partition: &Partition, role: &Role, acks: Acks) -> Result<(), 
     Ok(())
 }
 
+/// Refuses a batch for a read-only topic. A fenced source still acknowledges the retry of a batch that it has,
+/// because its mirror gets that batch.
+fn check_not_read_only(
+    partition: &Partition,
+    role: &Role,
+    batch: &ValidBatch,
+    rules: SequenceRules,
+) -> Result<(), ApiError> {
+    role.settings.check_not_read_only().or_else(|error| {
+        let is_retry = matches!(partition.log().is_duplicate(batch.header(), rules), Ok(true));
+        if is_retry && !role.settings.is_mirror { Ok(()) } else { Err(error) }
+    })
+}
+
 /// The first half of [`append_batch`]: checks the batch against its topic, and converts it to the topic's codec.
 pub fn admit(
     partition: &Partition,
@@ -168,6 +182,7 @@ pub fn admit(
     check_writable(partition, role, acks)?;
     let limits = limits(settings, max_inflated_bytes);
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
+    check_not_read_only(partition, role, &batch, rules)?;
     if let Some(engine) = dedup {
         message_ids::check_level(engine, &batch)?;
     }
@@ -205,6 +220,7 @@ pub fn append_valid(
 ) -> Result<Write, ApiError> {
     let AppendOptions { acks, span, .. } = options;
     check_writable(partition, role, acks)?;
+    check_not_read_only(partition, role, batch, options.rules)?;
     let log = partition.log();
     let result = append_to_log(partition, role.leader_epoch, batch, options, now)?;
     let (appended, repeats) = result.map_err(|error| {

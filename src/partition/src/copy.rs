@@ -90,7 +90,20 @@ pub async fn restore_message_ids(
     restored.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
 }
 
-/// Appends batches to a partition that is being restored, as its leader in `epoch`. They must not begin below
+/// Tells a log that the records up to `end`, which are about to be copied, may have message ids.
+pub async fn expect_message_ids(partition: &Partition, end: Offset) -> Result<(), ApiError> {
+    let log = Arc::clone(partition.log());
+    // Only the first call writes a file.
+    let noted = if log.message_ids_end() > Offset::ZERO {
+        Ok(log.expect_message_ids(end))
+    } else {
+        blocking::run(move || log.expect_message_ids(end)).await
+    };
+    let failed = |error: &dyn std::fmt::Display| ApiError::new(ErrorCode::StorageError, error.to_string());
+    noted.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
+}
+
+/// Appends batches to a partition that is being restored or mirrored, as its leader in `epoch`. They must not begin below
 /// the log's end. Checks their checksums and order, but not their producers or the topic's settings.
 ///
 /// Errors: `NOT_LEADER`, `CORRUPT_BATCH`, `STORAGE_ERROR`. Some of the batches may then be appended.

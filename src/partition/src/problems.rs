@@ -27,11 +27,13 @@ pub enum ProblemKind {
     HeldRetention,
     /// The newest complete restore point is too old, or a restore cannot continue.
     Backup,
+    /// A mirror cannot copy something, or its copy lacks something.
+    Mirror,
 }
 
 impl ProblemKind {
     /// Every kind.
-    pub const ALL: [ProblemKind; 10] = [
+    pub const ALL: [ProblemKind; 11] = [
         ProblemKind::DamagedData,
         ProblemKind::DataSetAside,
         ProblemKind::FullDisk,
@@ -42,6 +44,7 @@ impl ProblemKind {
         ProblemKind::ObjectStore,
         ProblemKind::HeldRetention,
         ProblemKind::Backup,
+        ProblemKind::Mirror,
     ];
 
     /// The kind's name in metrics and in the broker's log.
@@ -57,6 +60,7 @@ impl ProblemKind {
             ProblemKind::ObjectStore => "object_store",
             ProblemKind::HeldRetention => "held_retention",
             ProblemKind::Backup => "backup",
+            ProblemKind::Mirror => "mirror",
         }
     }
 }

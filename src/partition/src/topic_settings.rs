@@ -1,11 +1,14 @@
 //! The topic settings that a leader needs for each batch, and those that the log needs ([`log_config`]).
 
-use thalweg_core::Timestamp;
+use std::sync::Arc;
 use thalweg_core::batch::TimestampType;
 use thalweg_core::compression::Compression;
 use thalweg_core::config::TopicConfig;
 use thalweg_core::metadata::TopicImage;
+use thalweg_core::planted::{Bug, planted};
+use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_log::LogConfig;
+use thalweg_proto::ApiError;
 
 /// The settings that a leader checks a batch against.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,6 +33,10 @@ pub struct TopicSettings {
     pub tier_mode: TierMode,
     /// Whether the topic is being restored. Its leaders then take only [copied](crate::copy) batches.
     pub is_restoring: bool,
+    /// Whether the topic is a mirror that is not promoted. Its leaders take only copied batches too.
+    pub is_mirror: bool,
+    /// Why clients cannot write, if so.
+    pub read_only: Option<Arc<str>>,
 }
 
 /// What a topic does with the object store.
@@ -70,6 +77,8 @@ impl From<&TopicConfig> for TopicSettings {
                 false => TierMode::Off,
             },
             is_restoring: false,
+            is_mirror: false,
+            read_only: None,
         }
     }
 }
@@ -77,7 +86,28 @@ impl From<&TopicConfig> for TopicSettings {
 impl TopicSettings {
     /// The settings of a topic in its present state.
     pub fn of(topic: &TopicImage) -> TopicSettings {
-        TopicSettings { is_restoring: topic.is_restoring(), ..TopicSettings::from(&*topic.config) }
+        TopicSettings {
+            is_restoring: topic.is_restoring(),
+            is_mirror: topic.unpromoted_mirror().is_some(),
+            read_only: topic.read_only_reason().map(Arc::from),
+            ..TopicSettings::from(&*topic.config)
+        }
+    }
+
+    /// Whether a leader appends batches of earlier epochs, as a follower does.
+    pub fn takes_copies(&self) -> bool {
+        self.is_restoring || self.is_mirror
+    }
+
+    /// Refuses a client's change of the records, if the topic is read-only.
+    ///
+    /// Errors: `POLICY_VIOLATION`.
+    pub fn check_not_read_only(&self) -> Result<(), ApiError> {
+        match &self.read_only {
+            Some(_) if !self.is_mirror && planted(Bug::FencedSourceTakesWrites) => Ok(()),
+            Some(reason) => Err(ApiError::new(ErrorCode::PolicyViolation, &**reason).with_field("topic")),
+            None => Ok(()),
+        }
     }
 
     /// Whether a record with this timestamp may be appended at `now`.
@@ -89,9 +119,16 @@ impl TopicSettings {
     }
 }
 
-/// The settings of a partition's log, from the topic's configuration.
-pub fn log_config(config: &TopicConfig) -> LogConfig {
-    LogConfig::from(config)
+/// The settings of the logs of a topic.
+pub fn log_config(topic: &TopicImage) -> LogConfig {
+    let mut config = LogConfig::from(&*topic.config);
+    config.is_mirrored = topic.mirror.is_some();
+    // A mirror deletes records only when its source has.
+    if topic.unpromoted_mirror().is_some() {
+        config.retention_ms = None;
+        config.retention_bytes = None;
+    }
+    config
 }
 
 #[cfg(test)]

@@ -96,6 +96,9 @@ pub fn append_marker(
     marker: &EndMarker,
     now: Moment,
 ) -> Result<Write, ApiError> {
+    if is_needless(partition, role, marker) {
+        return Ok(Write::newest(partition, role));
+    }
     let ended = end(partition, role, |log| log.append_marker(marker, role.leader_epoch, now));
     ended.map(|(write, _)| write)
 }
@@ -109,7 +112,18 @@ pub fn append_marker_before_records(
     marker: &EndMarker,
     now: Moment,
 ) -> Result<(Write, MarkerHold), ApiError> {
+    if is_needless(partition, role, marker) {
+        return Ok((Write::newest(partition, role), MarkerHold(Arc::clone(partition))));
+    }
     end(partition, role, |log| log.append_marker_before_records(marker, role.leader_epoch, now))
+}
+
+/// Whether a coordinator's marker counts as written without an append. A mirror has only the markers of its
+/// source, and the log of a fenced source must stop growing when its transactions have ended.
+fn is_needless(partition: &Partition, role: &Role, marker: &EndMarker) -> bool {
+    let is_open = |producer: &ProducerEntry| producer.producer_id == marker.producer_id;
+    role.settings.is_mirror
+        || (role.settings.read_only.is_some() && !partition.log().open_transactions().iter().any(is_open))
 }
 
 /// Ends the transaction that `id` has had open in this partition since `first_offset`, without its
@@ -147,6 +161,9 @@ fn end(
     role: &Role,
     append: impl FnOnce(&Log) -> Result<Appended, AppendError>,
 ) -> Result<(Write, MarkerHold), ApiError> {
+    if role.settings.is_mirror {
+        role.settings.check_not_read_only()?;
+    }
     check_isr(partition, role)?;
     let log = partition.log();
     let appended = append(log).map_err(|error| errors::of_append_on(&error, role.leader, &log.data_dir()))?;

@@ -20,7 +20,7 @@ use thalweg_partition::append::{Acks, BatchToAppend, Progress, Write, append_bat
 use thalweg_partition::read::{Batches, Read, ReadLimits, read};
 use thalweg_partition::replicas::{Partition, Role, Waiter};
 use thalweg_partition::storage::{SimStorage, Storage};
-use thalweg_partition::topic_settings::{TopicSettings, log_config};
+use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_partition::trace::Tracing;
 use thalweg_partition::transaction::{
     append_marker, append_marker_before_records, end_open, must_join, producers,
@@ -45,9 +45,10 @@ impl Leader {
             LogManagerConfig::new(vec![PathBuf::from("/data")], ClusterId(Arc::from("test")), ME);
         config.commit_mode = CommitMode::Manual;
         let topic = TopicConfig::default();
-        let manager = LogManager::open(storage, config, NOW, &|_| log_config(&topic)).unwrap();
+        let manager =
+            LogManager::open(storage, config, NOW, &|_| thalweg_log::LogConfig::from(&topic)).unwrap();
         let name = TopicPartition::new(TopicName::new("t").unwrap(), PartitionId(0));
-        let log = manager.get_or_create(&name, None, log_config(&topic), NOW).unwrap();
+        let log = manager.get_or_create(&name, None, thalweg_log::LogConfig::from(&topic), NOW).unwrap();
         log.begin_epoch(EPOCH, LogMode::Leading).unwrap();
         let role = Role {
             leader: ME,

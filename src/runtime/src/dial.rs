@@ -35,6 +35,8 @@ type Connect = dyn Fn(String) -> Connecting + Send + Sync;
 #[derive(Clone)]
 pub struct Dialer {
     connect: Arc<Connect>,
+    /// Like `connect`, without TLS.
+    plain: Arc<Connect>,
     is_encrypted: bool,
 }
 
@@ -63,7 +65,8 @@ impl Dialer {
             let connecting = connect(address);
             Box::pin(async move { Ok(Box::new(connecting.await?) as BoxedIo) })
         };
-        Dialer { connect: Arc::new(connect), is_encrypted: false }
+        let connect: Arc<Connect> = Arc::new(connect);
+        Dialer { plain: Arc::clone(&connect), connect, is_encrypted: false }
     }
 
     /// Encrypts the connections. With `None`, returns the dialer unchanged.
@@ -75,7 +78,12 @@ impl Dialer {
             let (tls, connect) = (tls.clone(), Arc::clone(&connect));
             async move { tls.connect(&address, || connect(address.clone())).await }
         });
-        Dialer { is_encrypted: true, ..encrypted }
+        Dialer { connect: encrypted.connect, plain: self.plain, is_encrypted: true }
+    }
+
+    /// Opens a byte stream to a server outside the cluster. It has no TLS, so this process shows no certificate.
+    pub async fn connect_plain(&self, address: &str) -> io::Result<BoxedIo> {
+        (self.plain)(address.to_owned()).await
     }
 
     /// A connection to `address` (`host:port`). It opens at its first use, and opens again after a failure.

@@ -25,8 +25,8 @@ pub use data::{
 pub use imports::{declared_id, defined_types, imports, path_of_address};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{
-    AllRights, Change, Draft, MAX_VERSIONS, Registry, RestoreWarnings, Rights, Totals, check_size,
-    check_subject, is_history, takes_ids,
+    AllRights, Change, Draft, MAX_VERSIONS, Registry, RegistryFormat, RestoreWarnings, Rights,
+    SourceRegistry, Totals, check_size, check_subject, is_history, takes_ids,
 };
 
 use thalweg_core::ErrorCode;

@@ -80,36 +80,38 @@ impl Tls {
     }
 
     fn explain(&self, address: &str, error: &io::Error) -> String {
-        match cause(error) {
-            // The signature is wrong if another CA has the same name.
-            Some(Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            )) => {
-                format!(
-                    "the certificate of {address} is not signed by {}, or the server leaves out an intermediate CA",
-                    self.trusted()
-                )
-            }
-            Some(Error::InvalidCertificate(
-                CertificateError::UnsupportedSignatureAlgorithmContext { .. }
-                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
-            )) => format!("the certificate of {address} {UNSUPPORTED_SIGNATURE}"),
-            Some(Error::InvalidCertificate(CertificateError::Other(other)))
-                if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
-            {
-                format!("the certificate of {address} {IS_A_CA}")
-            }
-            Some(Error::InvalidCertificate(error)) => {
-                format!("the certificate of {address} is not accepted: {error}")
-            }
-            Some(Error::AlertReceived(alert)) => format!("{address} refused the TLS connection: {alert:?}"),
-            Some(Error::InvalidMessage(_)) | None => format!("{address} does not answer with TLS: {error}"),
-            Some(error) => format!("TLS with {address} failed: {error}"),
-        }
+        explain(address, &self.trusted(), error)
     }
 }
 
-fn host_of(address: &str) -> io::Result<ServerName<'static>> {
+/// Why a connection has failed. `trusted` names the CAs.
+pub(crate) fn explain(address: &str, trusted: &str, error: &io::Error) -> String {
+    match cause(error) {
+        // The signature is wrong if another CA has the same name.
+        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
+            format!(
+                "the certificate of {address} is not signed by {trusted}, or the server leaves out an intermediate CA"
+            )
+        }
+        Some(Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        )) => format!("the certificate of {address} {UNSUPPORTED_SIGNATURE}"),
+        Some(Error::InvalidCertificate(CertificateError::Other(other)))
+            if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
+        {
+            format!("the certificate of {address} {IS_A_CA}")
+        }
+        Some(Error::InvalidCertificate(error)) => {
+            format!("the certificate of {address} is not accepted: {error}")
+        }
+        Some(Error::AlertReceived(alert)) => format!("{address} refused the TLS connection: {alert:?}"),
+        Some(Error::InvalidMessage(_)) | None => format!("{address} does not answer with TLS: {error}"),
+        Some(error) => format!("TLS with {address} failed: {error}"),
+    }
+}
+
+pub(crate) fn host_of(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{address} has no valid host name")))

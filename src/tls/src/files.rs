@@ -45,9 +45,30 @@ enum Content {
     Der(Vec<u8>),
 }
 
-fn read(path: &Path) -> Result<Content, TlsError> {
-    let bytes =
-        read_bytes(path).map_err(|error| TlsError(format!("cannot read {}: {error}", path.display())))?;
+/// A file, or its content with a name for messages.
+#[derive(Clone, Copy)]
+pub(crate) enum Input<'a> {
+    File(&'a Path),
+    Memory { name: &'a str, bytes: &'a [u8] },
+}
+
+impl Input<'_> {
+    /// How messages name it.
+    pub(crate) fn display(self) -> String {
+        match self {
+            Input::File(path) => path.display().to_string(),
+            Input::Memory { name, .. } => name.to_owned(),
+        }
+    }
+}
+
+fn read(path: Input<'_>) -> Result<Content, TlsError> {
+    let bytes = match path {
+        Input::File(file) => {
+            read_bytes(file).map_err(|error| TlsError(format!("cannot read {}: {error}", file.display())))?
+        }
+        Input::Memory { bytes, .. } => bytes.to_vec(),
+    };
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(TlsError(format!("{} is larger than {} MiB", path.display(), MAX_FILE_BYTES >> 20)));
     }
@@ -68,7 +89,7 @@ const NOT_DER: &str = "is a binary file of another format, such as PKCS#12 or an
                        with `openssl pkcs12 -noenc`";
 
 /// Reads at least one certificate.
-pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn read_certificates(path: Input<'_>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let wrong = |why: &str| Err(TlsError(format!("{} {why}", path.display())));
     let pem = match read(path)? {
         Content::Der(der) if Certificate::parse(&der).is_some() => return Ok(vec![der.into()]),
@@ -93,7 +114,7 @@ pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'stati
     }
 }
 
-fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+fn read_key(path: Input<'_>) -> Result<PrivateKeyDer<'static>, TlsError> {
     let wrong = |why: &str| TlsError(format!("{} {why}", path.display()));
     let pem = match read(path)? {
         Content::Der(der) => return PrivateKeyDer::try_from(der).map_err(|_| wrong(NOT_DER)),
@@ -120,8 +141,8 @@ fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
 
 /// Reads a key and its certificate. The chain begins with that certificate, and each one is followed by its issuer.
 pub(crate) fn read_identity(
-    cert: &Path,
-    key: &Path,
+    cert: Input<'_>,
+    key: Input<'_>,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
     let (cert_name, key_name) = (cert.display(), key.display());

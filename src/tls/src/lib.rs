@@ -8,6 +8,7 @@ mod connect;
 mod error;
 mod expiry;
 mod files;
+mod foreign;
 mod load;
 mod name;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub use accept::Accepted;
 pub use error::TlsError;
 pub use expiry::Expiry;
 pub use files::decode_text;
+pub use foreign::ForeignTls;
 pub use load::{ServerOptions, trusted_cas};
 pub use name::principal;
 pub use read_ahead::ReadAhead;

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{CipherSuite, ClientConfig, Error, ServerConfig};
 
 use crate::certificate::Certificate;
-use crate::files::{read_bytes, read_certificates, read_identity};
+use crate::files::{Input, read_bytes, read_certificates, read_identity};
 use crate::name::{Names, ServerNames, is_for_host};
 use crate::trust::{Cause, ProofOfKey, Refusal, Side, Trust};
 use crate::{Expiry, TlsError};
@@ -160,7 +160,7 @@ impl Files {
             let client = Arc::new(with_alpn(client.with_no_client_auth()));
             return Ok(Loaded { client, server: None, expiries: Vec::new() });
         };
-        let own = Arc::new(read_identity(cert, key, &provider)?);
+        let own = Arc::new(read_identity(Input::File(cert), Input::File(key), &provider)?);
         let resolver = Arc::new(SingleCertAndKey::from(Arc::clone(&own)));
         let client = Arc::new(with_alpn(client.with_client_cert_resolver(resolver)));
         let Some(options) = &self.server else {
@@ -214,8 +214,10 @@ fn server(
     let keys_for_clients = for_clients.iter().filter_map(|ca| Some(Certificate::parse(ca)?.key)).collect();
     cas.extend(for_clients);
     let clients = Trust::new(cas, "a CA of the broker's --tls-ca-file or --tls-client-ca-file".to_owned());
-    let public =
-        options.public_identity.as_ref().map(|(cert, key)| read_identity(cert, key, provider).map(Arc::new));
+    let public = options
+        .public_identity
+        .as_ref()
+        .map(|(cert, key)| read_identity(Input::File(cert), Input::File(key), provider).map(Arc::new));
     let for_clients = Arc::new(ForClients { own: Arc::clone(&own), public: public.transpose()? });
     let for_servers: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(Arc::clone(&own)));
     let config = |shown: &Arc<dyn ResolvesServerCert>, asked: Option<&Trust>, protocols: &[&[u8]]| {
@@ -285,6 +287,10 @@ fn check_public(path: &Path, public: &CertifiedKey) -> Result<Expiry, TlsError> 
 
 /// The certificates of the CAs in a file, or else those that this machine trusts. There is at least one.
 pub fn trusted_cas(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    read_cas(file.map(Input::File))
+}
+
+pub(crate) fn read_cas(file: Option<Input<'_>>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let is_readable = |ca: &CertificateDer<'_>| webpki::anchor_from_trusted_cert(ca).is_ok();
     let Some(file) = file else {
         // The machine may have certificates that rustls cannot read. The others work.
@@ -301,7 +307,7 @@ pub fn trusted_cas(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, 
 ///
 /// AES with keys of 128 bits comes first: it is secure, and a third faster than with 256 bits, which rustls
 /// prefers.
-fn provider() -> CryptoProvider {
+pub(crate) fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
     provider.cipher_suites.sort_by_key(|suite| {
         !matches!(
@@ -319,6 +325,6 @@ fn with_alpn(mut config: ClientConfig) -> ClientConfig {
     config
 }
 
-fn internal(error: Error) -> TlsError {
+pub(crate) fn internal(error: Error) -> TlsError {
     TlsError(format!("TLS cannot be set up: {error}"))
 }

@@ -9,6 +9,7 @@ mod cluster;
 mod effect;
 mod groups;
 mod lost_objects;
+mod mirrors;
 mod queues;
 mod records;
 mod schemas;
@@ -30,7 +31,7 @@ use trial::Trial;
 type Job = (&'static str, fn(&Trial));
 
 /// The areas whose jobs need only a running server.
-const EVERYDAY: [&[Job]; 9] = [
+const EVERYDAY: [&[Job]; 10] = [
     records::JOBS,
     topics::JOBS,
     groups::JOBS,
@@ -40,6 +41,7 @@ const EVERYDAY: [&[Job]; 9] = [
     cluster::VIEWS,
     access::JOBS,
     backups::JOBS,
+    mirrors::JOBS,
 ];
 
 /// Runs the areas concurrently, and the jobs of each area in order. Continues after a failure, to report all wrong rows.

@@ -4,6 +4,7 @@ use super::all_tiered;
 use super::cli::{Cli, program};
 use super::failure::{remember_reasons, repeat_reason};
 use super::running_command::read_lines;
+use super::signals;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -128,6 +129,11 @@ impl Dev {
         let mut running = self.running.take().expect("the server runs");
         running.0.kill().unwrap();
         running.0.wait().unwrap();
+    }
+
+    /// Stops the process with SIGSTOP. Its connections stay open.
+    pub fn freeze(&self) {
+        signals::send(&self.running.as_ref().expect("the server runs").0, Signal::STOP);
     }
 
     /// Sends SIGTERM.

@@ -42,6 +42,8 @@ complete! {
     RescheduleDelayedRecordsResponse,
     RedriveDeadLettersResponse, GetDeadRecordResponse, DiscardDeadRecordsResponse,
     CreateRestorePointResponse, ListRestorePointsResponse, RestoreBackupResponse, DescribeRestoreResponse, CancelRestoreResponse,
+    CreateMirrorResponse, AlterMirrorResponse, DescribeMirrorsResponse, PromoteMirrorResponse, RecopyMirrorTopicResponse,
+    DeleteMirrorResponse,
     // The operation leaves out what the caller may not see: that changes the pages, or depends on the request.
     MetadataResponse,
     ListTopicsResponse,

@@ -88,9 +88,9 @@ of_managers! {
     AddAccessRulesRequest, RemoveAccessRulesRequest, AlterRolesRequest, SetQuotaRequest
 }
 
-/// The requests about backups, each with whether it is a change. A backup has the records and secrets of all users.
+/// The requests of super users: what they do, and each with whether it is a change.
 macro_rules! of_super_users {
-    ($($request:ident: $is_change:expr;)+) => {
+    ($what:literal; $($request:ident: $is_change:expr;)+) => {
         $(
             impl CheckedRequest for v1::$request {
                 fn is_change(&self) -> bool {
@@ -99,19 +99,32 @@ macro_rules! of_super_users {
                 }
 
                 fn check(&self, access: &Access) -> Result<(), ApiError> {
-                    access.check_super_user("use backups")
+                    access.check_super_user($what)
                 }
             }
         )+
     };
 }
 
+// A backup has the records and secrets of all users.
 of_super_users! {
+    "use backups";
     CreateRestorePointRequest: |request| request.ticket == 0;
     ListRestorePointsRequest: |_| false;
     RestoreBackupRequest: |_| true;
     DescribeRestoreRequest: |_| false;
     CancelRestoreRequest: |_| true;
+}
+
+// A mirror writes topics, offsets, schemas and access rules, and lets brokers connect to other machines.
+of_super_users! {
+    "manage mirrors";
+    CreateMirrorRequest: |_| true;
+    AlterMirrorRequest: |_| true;
+    DescribeMirrorsRequest: |_| false;
+    PromoteMirrorRequest: |request| !request.dry_run;
+    RecopyMirrorTopicRequest: |_| true;
+    DeleteMirrorRequest: |_| true;
 }
 
 /// The requests of everyone who has authenticated. Their answers contain only what the caller may see.

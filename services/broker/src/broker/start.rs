@@ -373,6 +373,7 @@ fn spawn_tasks(
         Arc::clone(&parts.features.transactions).watch_outcomes(parts.config.intervals.transaction_check),
     );
     supervisor.spawn_critical("backups", Arc::clone(&parts.features.backups).watch());
+    supervisor.spawn_critical("mirrors", Arc::clone(&parts.features.mirrors).watch());
     supervisor.spawn_critical("registry", Arc::clone(&parts.features.schemas).watch());
     supervisor.spawn_critical("delays", Arc::clone(&parts.features.delays).watch());
     let held_retention = Arc::clone(&parts.features.held_retention);

@@ -8,6 +8,7 @@ use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::local::{ControllerCalls, InternalTopic};
 use thalweg_core::metadata::Command;
 use thalweg_core::metadata::backup::BackupChange;
+use thalweg_core::metadata::mirror::MirrorCommand;
 use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_proto::v1;
 
@@ -38,6 +39,10 @@ impl ControllerCalls for ControllerLink {
 
     fn change_backup(&self, change: BackupChange, within: Duration) -> CallFuture<'_, MetadataVersion> {
         Box::pin(self.propose(Command::Backup(change), Repeat::Safe, within))
+    }
+
+    fn change_mirror(&self, command: MirrorCommand, within: Duration) -> CallFuture<'_, MetadataVersion> {
+        Box::pin(self.propose(Command::Mirror(command), Repeat::Safe, within))
     }
 
     fn allocate_producer_ids(&self, broker: BrokerId, within: Duration) -> CallFuture<'_, Range<i64>> {

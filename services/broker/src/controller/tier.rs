@@ -41,7 +41,7 @@ async fn propose(engine: Arc<Engine>, link: Arc<ControllerLink>, change: TierCha
 }
 
 impl ControllerLink {
-    /// Proposes a command about the object store or about backups. Returns a metadata version that has it.
+    /// Proposes a command about the object store, backups or mirrors. Returns a metadata version that has it.
     pub(super) async fn propose(
         &self,
         command: Command,

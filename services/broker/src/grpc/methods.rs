@@ -65,6 +65,9 @@ fn class_of(name: &str) -> Option<Method> {
         // BackupService
         "CreateRestorePoint" | "ListRestorePoints" | "RestoreBackup" | "DescribeRestore"
         | "CancelRestore" => Method::Small,
+        // MirrorService
+        "CreateMirror" | "AlterMirror" | "DescribeMirrors" | "PromoteMirror" | "RecopyMirrorTopic"
+        | "DeleteMirror" => Method::Small,
         // ClusterService
         "DescribeCluster" | "DescribeBroker" | "DescribeUsage" | "Metadata" => Method::Small,
         // ConsumerService

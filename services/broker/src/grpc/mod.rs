@@ -13,6 +13,7 @@ mod measured;
 mod messages;
 mod method_override;
 mod methods;
+mod mirror_peer;
 mod paced_body;
 mod ports;
 mod produce;

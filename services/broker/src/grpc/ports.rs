@@ -4,6 +4,7 @@ use super::authenticated::Authenticated;
 use super::backup_peer::BackupPeer;
 use super::delay_shard::DelayShard;
 use super::measured::MeasuredFront;
+use super::mirror_peer::MirrorPeer;
 use super::produce::Produce;
 use super::queue_log::QueueLog;
 use super::receive_budget::ReceiveBudget;
@@ -21,6 +22,7 @@ use thalweg_core::delay::MAX_RECORD_BYTES;
 use thalweg_http::{Front, Settings};
 use thalweg_proto::internal::v1::backup_peer_service_server::BackupPeerServiceServer;
 use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardServiceServer;
+use thalweg_proto::internal::v1::mirror_peer_service_server::MirrorPeerServiceServer;
 use thalweg_proto::internal::v1::queue_log_service_server::QueueLogServiceServer;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
@@ -28,8 +30,9 @@ use thalweg_proto::v1::{
     backup_service_server::BackupServiceServer, cluster_service_server::ClusterServiceServer,
     consumer_service_server::ConsumerServiceServer, delay_service_server::DelayServiceServer,
     group_service_server::GroupServiceServer, login_service_server::LoginServiceServer,
-    producer_service_server::ProducerServiceServer, queue_service_server::QueueServiceServer,
-    schema_service_server::SchemaServiceServer, transaction_service_server::TransactionServiceServer,
+    mirror_service_server::MirrorServiceServer, producer_service_server::ProducerServiceServer,
+    queue_service_server::QueueServiceServer, schema_service_server::SchemaServiceServer,
+    transaction_service_server::TransactionServiceServer,
 };
 use thalweg_runtime::GrpcServer;
 use thalweg_runtime::byte_budget::ByteBudget;
@@ -66,6 +69,7 @@ fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildErr
     let schemas = SchemaServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let delays = DelayServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let backups = BackupServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let mirrors = MirrorServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let limits = Limits { control: Some(operations.access_control()), budget, max_message_bytes };
     // A caller that logs in has no credential yet.
     let logins = Limits { control: None, budget, max_message_bytes: MAX_LOGIN_REQUEST };
@@ -76,6 +80,7 @@ fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildErr
         .service(limits.around(schemas))
         .service(limits.around(delays))
         .service(limits.around(backups))
+        .service(limits.around(mirrors))
         .service(logins.around(login))
         .build()
         .map(|server| server.observed_by(operations.requests().clone()))
@@ -150,8 +155,10 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
     let shards = DelayShardServiceServer::new(shards).max_decoding_message_size(max_batch_bytes);
     let backups = BackupPeerServiceServer::new(BackupPeer(Arc::clone(&parts.features.backups)))
         .max_decoding_message_size(MAX_BACKUP_STEP);
+    let mirrors = MirrorPeerServiceServer::new(MirrorPeer(Arc::clone(&parts.features.mirrors)));
     let builder = builder
         .service(Limits { max_message_bytes: MAX_BACKUP_STEP, ..limits }.around(backups))
+        .service(limits.around(mirrors.max_decoding_message_size(max_message_bytes)))
         .service(Limits { max_message_bytes: max_batch_bytes, ..limits }.around(shards))
         .service(limits.around(queues.max_decoding_message_size(max_message_bytes)))
         .service(replication::service(&parts.local, &parts.warnings))

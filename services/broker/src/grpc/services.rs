@@ -17,6 +17,7 @@ use thalweg_proto::v1::consumer_service_server::ConsumerService;
 use thalweg_proto::v1::delay_service_server::DelayService;
 use thalweg_proto::v1::group_service_server::GroupService;
 use thalweg_proto::v1::login_service_server::LoginService;
+use thalweg_proto::v1::mirror_service_server::MirrorService;
 use thalweg_proto::v1::producer_service_server::ProducerService;
 use thalweg_proto::v1::queue_service_server::QueueService;
 use thalweg_proto::v1::schema_service_server::SchemaService;
@@ -150,6 +151,17 @@ service!(impl BackupService {
         restore_backup(v1::RestoreBackupRequest) -> v1::RestoreBackupResponse;
         describe_restore(v1::DescribeRestoreRequest) -> v1::DescribeRestoreResponse;
         cancel_restore(v1::CancelRestoreRequest) -> v1::CancelRestoreResponse;
+    }
+});
+
+service!(impl MirrorService {
+    unary {
+        create_mirror(v1::CreateMirrorRequest) -> v1::CreateMirrorResponse;
+        alter_mirror(v1::AlterMirrorRequest) -> v1::AlterMirrorResponse;
+        describe_mirrors(v1::DescribeMirrorsRequest) -> v1::DescribeMirrorsResponse;
+        promote_mirror(v1::PromoteMirrorRequest) -> v1::PromoteMirrorResponse;
+        recopy_mirror_topic(v1::RecopyMirrorTopicRequest) -> v1::RecopyMirrorTopicResponse;
+        delete_mirror(v1::DeleteMirrorRequest) -> v1::DeleteMirrorResponse;
     }
 });
 

@@ -38,6 +38,7 @@ fn kind(kind: ProblemKind) -> v1::ProblemKind {
         ProblemKind::ObjectStore => v1::ProblemKind::ObjectStore,
         ProblemKind::HeldRetention => v1::ProblemKind::HeldRetention,
         ProblemKind::Backup => v1::ProblemKind::Backup,
+        ProblemKind::Mirror => v1::ProblemKind::Mirror,
     }
 }
 

@@ -281,6 +281,10 @@ impl thalweg_kafka::Operations for Call {
         self.operations.epoch_of_record(&self.caller, (topic, partition), offset)
     }
 
+    fn last_mirrored_epoch(&self, topic: &str, partition: i32) -> Option<LeaderEpoch> {
+        self.operations.last_mirrored_epoch(topic, partition)
+    }
+
     fn producers_of_replica(&self, topic: &str, partition: i32) -> Result<Vec<v1::ProducerState>, ApiError> {
         let (producers, charge) = self.operations.producers_of_replica(&self.caller, topic, partition)?;
         self.keep(charge);

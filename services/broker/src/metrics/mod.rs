@@ -4,6 +4,7 @@ mod backups;
 mod compaction;
 mod delays;
 mod message_ids;
+mod mirrors;
 mod schemas;
 mod tier;
 mod transactions;
@@ -172,7 +173,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 77] = [
+pub static FAMILIES: [&Family; 82] = [
     &measure::REQUESTS,
     &measure::ERRORS,
     &measure::OUTCOMES,
@@ -211,6 +212,11 @@ pub static FAMILIES: [&Family; 77] = [
     &backups::INTERVAL,
     &backups::UPLOADED,
     &backups::PAUSE,
+    &mirrors::COPIED,
+    &mirrors::LAG,
+    &mirrors::LAG_TIME,
+    &mirrors::OFFSETS_AGE,
+    &mirrors::TOPICS,
     &schemas::SCHEMAS,
     &schemas::VERSIONS,
     &schemas::BYTES,
@@ -418,6 +424,7 @@ impl Source for BrokerSource {
         parts.engine.replicas.tier().iter().for_each(|store| tier::report(store, samples));
         delays::report(&parts.features.delays, samples);
         backups::report(&parts.features.backups, samples);
+        mirrors::report(&parts.features.mirrors, samples);
         schemas::report(&parts.features.schemas, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());

@@ -43,6 +43,7 @@ use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::Endpoint;
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
+use thalweg_mirrors::Mirrors;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply, DescribeQuorumResponse};
 use thalweg_proto::{ApiError, v1};
 use thalweg_queues::Queues;
@@ -68,6 +69,7 @@ pub struct Operations {
     searches: Arc<Searches>,
     tiering: Arc<Tiering>,
     backups: Arc<Backups>,
+    mirrors: Arc<Mirrors>,
     transactions: Arc<Transactions>,
     users: users::Users,
 }
@@ -103,7 +105,17 @@ impl Operations {
         warnings: Arc<SecurityWarnings>,
     ) -> Operations {
         let Features {
-            logs, transactions, schemas, delays, groups, queues, searches, tiering, backups, ..
+            logs,
+            transactions,
+            schemas,
+            delays,
+            groups,
+            queues,
+            searches,
+            tiering,
+            backups,
+            mirrors,
+            ..
         } = features;
         let requests = Arc::new(Requests::default());
         let without_acks = requests.meter(Protocol::Grpc, Some("Produce"), None);
@@ -139,6 +151,7 @@ impl Operations {
             searches,
             tiering,
             backups,
+            mirrors,
             transactions,
         }
     }

@@ -108,6 +108,13 @@ impl Operations {
             .epoch_of_record(offset)
     }
 
+    /// The leader epoch of the last copied record, if this broker leads the partition and it is a mirror. It must
+    /// not reach a caller who may not see the topic.
+    pub fn last_mirrored_epoch(&self, topic: &str, partition: i32) -> Option<LeaderEpoch> {
+        let found = self.local.engine.led_here(topic, partition).ok()?;
+        found.role().settings.is_mirror.then(|| found.log().latest_epoch().unwrap_or(LeaderEpoch::NONE))
+    }
+
     /// The producers that this broker's replica of a partition knows, whether or not it leads.
     pub fn producers_of_replica(
         &self,

@@ -9,6 +9,7 @@ use thalweg_backups::Backups;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs};
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
+use thalweg_mirrors::Mirrors;
 use thalweg_proto::v1;
 use thalweg_queues::Queues;
 use thalweg_registry::Schemas;
@@ -85,6 +86,13 @@ operations! {
     restore_backup(RestoreBackupRequest) -> RestoreBackupResponse, backups: Backups::restore_backup;
     describe_restore(DescribeRestoreRequest) -> DescribeRestoreResponse, backups: Backups::describe_restore;
     cancel_restore(CancelRestoreRequest) -> CancelRestoreResponse, backups: Backups::cancel_restore;
+
+    create_mirror(CreateMirrorRequest) -> CreateMirrorResponse, mirrors: Mirrors::create_mirror;
+    alter_mirror(AlterMirrorRequest) -> AlterMirrorResponse, mirrors: Mirrors::alter_mirror;
+    describe_mirrors(DescribeMirrorsRequest) -> DescribeMirrorsResponse, mirrors: Mirrors::describe_mirrors;
+    promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse, mirrors: Mirrors::promote_mirror;
+    recopy_mirror_topic(RecopyMirrorTopicRequest) -> RecopyMirrorTopicResponse, mirrors: Mirrors::recopy_mirror_topic;
+    delete_mirror(DeleteMirrorRequest) -> DeleteMirrorResponse, mirrors: Mirrors::delete_mirror;
 
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse, cluster: Cluster::describe_cluster;
     describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse, cluster: Cluster::describe_broker;

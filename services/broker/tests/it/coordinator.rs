@@ -477,6 +477,7 @@ fn commit_changes(
             metadata: offset.metadata.into(),
             at: now(),
             topic: world.topic(&topic).map(|(id, _)| id),
+            is_mirrored: false,
         };
         let change = match world.topic(&topic) {
             _ if offset.offset < 0 => {

@@ -1,4 +1,4 @@
-//! Passes on the brokers' changes of what is known about the object store and about backups.
+//! Passes on the brokers' changes of what is known about the object store, backups and mirrors.
 
 use crate::quorum::Quorum;
 use thalweg_core::metadata::Command;
@@ -13,8 +13,8 @@ pub async fn change(
 ) -> Result<wire::ChangeTierResponse, ApiError> {
     let command =
         decode_command(&request.command).map_err(|error| ApiError::invalid("command", error.to_string()))?;
-    if !matches!(command, Command::Tier(_) | Command::Backup(_)) {
-        return Err(ApiError::invalid("command", "it is not about the object store"));
+    if !matches!(command, Command::Tier(_) | Command::Backup(_) | Command::Mirror(_)) {
+        return Err(ApiError::invalid("command", "it is not about the object store, backups or mirrors"));
     }
     let (version, _) = quorum.propose(&command).await?;
     Ok(wire::ChangeTierResponse { metadata_version: version.get() })

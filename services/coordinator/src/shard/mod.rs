@@ -29,6 +29,7 @@ mod describe;
 mod group_entry;
 mod heartbeat;
 mod held_reads;
+mod mirrored_offsets;
 mod mixed;
 mod offsets;
 mod pending_replies;
@@ -227,6 +228,9 @@ impl Shard {
             }
             ShardCall::RestoreOffsets(request) if request.is_queue => {
                 self.restore_queue_offsets(id, &request, topics, now, out)
+            }
+            ShardCall::RestoreOffsets(request) if request.mirrored != 0 => {
+                self.mirror_offsets(id, request, topics, now, out)
             }
             ShardCall::RestoreOffsets(request) => self.restore_offsets(id, request, topics, now, out),
             ShardCall::ForMember { group, member, caller, commit } => {

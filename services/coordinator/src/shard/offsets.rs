@@ -212,6 +212,7 @@ impl Shard {
             metadata: wanted.metadata.into(),
             at: now.wall,
             topic: Some(topic),
+            is_mirrored: false,
         };
         let key = (name.clone(), partition);
         let (change, is_new) = match transaction {

@@ -152,8 +152,10 @@ fn differences(wanted: &DesiredTopic, found: Option<&TopicView>) -> Vec<Change> 
             changes.push(Change::Set { key: key.clone(), from: from.cloned(), to: to.clone() });
         }
     }
-    // The brokers set this one on new topics if it is the cluster's default.
-    let is_surplus = |key: &String| !wanted.configs.contains_key(key) && key != "remote.storage.enable";
+    // The brokers set the first on new topics if it is the cluster's default. A promoted mirror sets the second.
+    let set_by_brokers = ["remote.storage.enable", thalweg_core::metadata::mirror::REPLACED_BY];
+    let is_surplus =
+        |key: &String| !wanted.configs.contains_key(key) && !set_by_brokers.contains(&key.as_str());
     let surplus = found.configs.iter().filter(|(key, _)| is_surplus(key));
     changes.extend(surplus.map(|(key, from)| Change::Unset { key: key.clone(), from: from.clone() }));
     changes

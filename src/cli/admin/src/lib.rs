@@ -10,6 +10,7 @@ mod cluster;
 mod delayed;
 mod group;
 mod health;
+mod mirror;
 mod password;
 mod profile;
 mod queue;
@@ -23,6 +24,7 @@ pub use profile::run as profile;
 
 use thalweg_cli_args::backups::BackupArgs;
 use thalweg_cli_args::delays::DelayedArgs;
+use thalweg_cli_args::mirrors::MirrorArgs;
 use thalweg_cli_args::queues::QueueArgs;
 use thalweg_cli_args::schemas::SchemaArgs;
 use thalweg_cli_args::{
@@ -70,6 +72,11 @@ pub fn transaction(global: &Global, args: TransactionArgs) -> CommandFuture<'_> 
 /// Runs `thalweg cluster`.
 pub fn cluster(global: &Global, args: ClusterArgs) -> CommandFuture<'_> {
     Box::pin(cluster::run(global, args))
+}
+
+/// Runs `thalweg mirror`.
+pub fn mirror(global: &Global, args: MirrorArgs) -> CommandFuture<'_> {
+    Box::pin(mirror::run(global, args))
 }
 
 /// Runs `thalweg backup`.

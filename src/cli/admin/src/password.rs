@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use thalweg_cli_args::PasswordArgs;
 use thalweg_cli_common::error::CliError;
-use thalweg_core::access::Principal;
 
 /// The longest line that is read, in bytes.
 const MAX_LINE: u64 = 4_096;
@@ -18,7 +17,7 @@ pub enum Ask<'a> {
     /// A new password, twice.
     New,
     /// The password of this user.
-    Known(&'a Principal),
+    Known(&'a str),
 }
 
 /// The password in the file of the arguments, or the answer of the person at the terminal.

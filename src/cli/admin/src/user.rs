@@ -113,7 +113,7 @@ pub async fn login(global: &Global, args: LoginArgs) -> Result<(), CliError> {
 async fn log_in(global: &Global, args: LoginArgs) -> Result<(), CliError> {
     let logins = saved_logins()?;
     let user = named_or_own(args.user)?;
-    let password = password(&args.password, Ask::Known(&user)).await?;
+    let password = password(&args.password, Ask::Known(&user.to_string())).await?;
     let config = client_config(global)?;
     let answer = Client::log_in(config, user.as_str(), &password, Some(args.expires_in)).await;
     let answer = answer.map_err(|error| wrong_password(global, error))?;
@@ -167,7 +167,7 @@ async fn change_password(
     new_from: Option<PathBuf>,
 ) -> Result<(), CliError> {
     let user = named_or_own(user)?;
-    let old = password(from, Ask::Known(&user)).await?;
+    let old = password(from, Ask::Known(&user.to_string())).await?;
     let new = password_of(new_from.as_deref(), "--new-password-file", Ask::New).await?;
     let changed = Client::change_password(client_config(global)?, user.as_str(), &old, &new).await;
     changed.map_err(|error| wrong_password(global, error))?;

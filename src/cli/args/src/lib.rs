@@ -14,6 +14,7 @@ pub mod delays;
 mod groups;
 mod health;
 mod log;
+pub mod mirrors;
 mod profile;
 pub mod queues;
 pub mod records;

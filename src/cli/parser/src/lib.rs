@@ -98,6 +98,8 @@ pub enum Command {
     Cluster(ClusterArgs),
     /// Take, list and verify backups, and restore a cluster or topics to a point in time
     Backup(thalweg_cli_args::backups::BackupArgs),
+    /// Copy another Kafka or Thalweg cluster with the same offsets, to migrate or to fail over
+    Mirror(thalweg_cli_args::mirrors::MirrorArgs),
     /// Check whether one server is ready
     Health(HealthArgs),
     /// Measure the performance of a cluster

@@ -19,6 +19,7 @@ use thalweg_client::{
 };
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
+use thalweg_core::metadata::mirror::REPLACED_BY;
 
 /// Runs `thalweg topic copy`.
 pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
@@ -105,7 +106,8 @@ async fn prepare_target(
         name: args.to.clone(),
         partitions: i32::try_from(from.partitions.len()).ok(),
         replication_factor: None,
-        configs: from.configs.clone().into_iter().collect(),
+        // The copy of a topic that a mirror has replaced must take writes.
+        configs: from.configs.clone().into_iter().filter(|(key, _)| key != REPLACED_BY).collect(),
     };
     let admin = target.admin();
     let to = change(&admin, admin.create_topic(topic), |error| refused(error, Some(&args.to))).await?;

@@ -6,6 +6,7 @@ mod cluster;
 mod delays;
 mod deleted_topics;
 mod groups;
+mod mirrors;
 mod offsets;
 mod placement;
 mod queue_pause;

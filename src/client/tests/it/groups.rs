@@ -94,6 +94,7 @@ impl Groups {
             metadata: "".into(),
             at: Timestamp(1),
             topic: None,
+            is_mirrored: false,
         };
         let topic = TopicName::new(TOPIC).unwrap();
         changes.push(Change::Offset(topic, PartitionId(partition), Some(committed)));
@@ -153,6 +154,7 @@ impl State {
                 metadata: offset.metadata.as_str().into(),
                 at: Timestamp(1),
                 topic: None,
+                is_mirrored: false,
             };
             let partition = PartitionId(offset.partition);
             let change = self.group.commit(&by, &topic, TOPIC_ID, partition, committed);

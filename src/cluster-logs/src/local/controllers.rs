@@ -4,6 +4,7 @@ use crate::CallFuture;
 use std::ops::Range;
 use std::time::Duration;
 use thalweg_core::metadata::backup::BackupChange;
+use thalweg_core::metadata::mirror::MirrorCommand;
 use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_proto::v1;
 
@@ -28,6 +29,9 @@ pub trait ControllerCalls: Send + Sync {
 
     /// Notes a restore point, or takes a step of a restore. Returns a metadata version that has the change.
     fn change_backup(&self, change: BackupChange, within: Duration) -> CallFuture<'_, MetadataVersion>;
+
+    /// Changes a mirror or its topics. Returns a metadata version that has the change.
+    fn change_mirror(&self, command: MirrorCommand, within: Duration) -> CallFuture<'_, MetadataVersion>;
 
     /// Allocates a block of producer ids for a broker.
     fn allocate_producer_ids(&self, broker: BrokerId, within: Duration) -> CallFuture<'_, Range<i64>>;

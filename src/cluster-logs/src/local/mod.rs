@@ -16,6 +16,7 @@ use session_memory::SessionMemory;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use thalweg_core::metadata::limits::FIRST_DISTINCT_PRODUCER_ID;
 use thalweg_core::{ErrorCode, LeaderEpoch, MetadataVersion, ProducerId};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::tier::TierContext;
@@ -124,7 +125,9 @@ impl LocalBroker {
     pub fn new_producer_id(&self, within: Duration) -> CallFuture<'_, ProducerId> {
         Box::pin(async move {
             let mut unused = self.producer_ids.lock().await;
-            if unused.is_empty() {
+            // A block from before the ids began at a random number can have those of mirrored producers (ADR 46).
+            let has_skipped = self.engine.metadata.image().next_producer_id() >= FIRST_DISTINCT_PRODUCER_ID;
+            if unused.is_empty() || (has_skipped && unused.start < FIRST_DISTINCT_PRODUCER_ID) {
                 *unused = self.controller.allocate_producer_ids(self.config.node_id, within).await?;
             }
             let message = "the controllers sent an empty block of producer ids";

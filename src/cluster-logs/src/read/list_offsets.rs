@@ -243,6 +243,9 @@ async fn delete(
 ) -> Result<Offset, ApiError> {
     let partition = local.engine.led_here(&wanted.topic, wanted.partition)?;
     check_policy(local, &wanted.topic)?;
+    if partition.role().settings.is_mirror {
+        partition.role().settings.check_not_read_only()?;
+    }
     // A later leader would keep the records, and may have more of them.
     leadership?;
     let log = partition.log();

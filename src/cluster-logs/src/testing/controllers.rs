@@ -15,6 +15,7 @@ use thalweg_core::metadata::command::{
 };
 use thalweg_core::metadata::image::FEATURE_LEVEL;
 use thalweg_core::metadata::limits::PRODUCER_ID_BLOCK;
+use thalweg_core::metadata::mirror::MirrorCommand;
 use thalweg_core::metadata::shards::{
     DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
 };
@@ -116,6 +117,11 @@ impl ControllerCalls for MemoryControllers {
 
     fn is_confirmed(&self) -> bool {
         true
+    }
+
+    fn change_mirror(&self, command: MirrorCommand, _: Duration) -> CallFuture<'_, MetadataVersion> {
+        let applied = self.try_apply(Command::Mirror(command)).map(|_| self.metadata.snapshot().version());
+        Box::pin(std::future::ready(applied))
     }
 
     fn change_backup(&self, change: BackupChange, _: Duration) -> CallFuture<'_, MetadataVersion> {

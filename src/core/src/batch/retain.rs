@@ -111,6 +111,46 @@ impl BatchRef<'_> {
         Ok(Retained::Some(Bytes::from(kept)))
     }
 
+    /// The part of the batch from the offset `first` on, which must be within it. The records keep their offsets.
+    ///
+    /// Errors: as [`BatchRef::retain`].
+    pub fn starting_at(&self, first: Offset, max_inflated: usize) -> Result<Bytes, BatchError> {
+        let old = self.header;
+        let mut body = Vec::new();
+        let mut record_count = 0;
+        let delta_of = |offset: Offset| i32::try_from(offset.get() - first.get()).unwrap_or(i32::MAX);
+        self.walk_with_permit(&mut Vec::new(), max_inflated, |records| {
+            for record in records {
+                let record = record?;
+                if record.offset >= first {
+                    let age = record.timestamp.as_millis().wrapping_sub(old.base_timestamp.as_millis());
+                    let headers = Vec::from_iter(record.headers.iter());
+                    put_record(&mut body, age, delta_of(record.offset), record.key, record.value, &headers);
+                    record_count += 1;
+                }
+            }
+            Ok(())
+        })?;
+        if record_count == 0 {
+            return Ok(empty_batch(first, old.last_offset(), old.leader_epoch));
+        }
+        let mut bytes = vec![0; HEADER_LEN];
+        match old.attributes.compression()? {
+            Compression::None => bytes.extend(body),
+            codec => codec.compress(&body, &mut bytes).expect("compressing into memory does no I/O"),
+        }
+        let last_offset_delta = delta_of(old.last_offset());
+        let base_sequence = match old.base_sequence {
+            Sequence::NONE => Sequence::NONE,
+            sequence => sequence.advance(old.last_offset_delta - last_offset_delta),
+        };
+        seal(
+            &mut bytes,
+            BatchHeader { base_offset: first, last_offset_delta, base_sequence, record_count, ..old },
+        );
+        Ok(Bytes::from(bytes))
+    }
+
     /// The batch without its records. It preserves the producer's last sequence number and the offsets.
     pub fn emptied(&self) -> Bytes {
         let mut bytes = vec![0; HEADER_LEN];
@@ -119,6 +159,13 @@ impl BatchRef<'_> {
         seal(&mut bytes, BatchHeader { attributes, record_count: 0, ..self.header });
         Bytes::from(bytes)
     }
+}
+
+/// Gives a batch that this process has built its offset and its leader epoch.
+pub fn placed(batch: &[u8], base_offset: Offset, leader_epoch: LeaderEpoch) -> Bytes {
+    let header = BatchHeader::parse(batch).expect("a batch that was just built has a valid header");
+    let header = BatchHeader { base_offset, leader_epoch, ..header };
+    [&header.encode()[..], &batch[HEADER_LEN..]].concat().into()
 }
 
 /// A batch without records, in place of the removed records from offset `first` to `last`.

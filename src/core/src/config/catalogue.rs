@@ -8,6 +8,7 @@ use super::TopicConfig;
 use super::value::{Kind, Unit, Value};
 use super::without_effect::WITHOUT_EFFECT;
 use crate::batch::TimestampType;
+use crate::metadata::mirror::Successor;
 
 /// The maximum for sizes that files and the protocol store as signed 32-bit numbers.
 pub(super) const MAX_I32: i64 = i32::MAX as i64;
@@ -208,6 +209,9 @@ catalogue! {
     "min.insync.replicas" between(1, MAX_I32), Replicas, "1",
         Int(number) => config { config.min_insync_replicas = number as usize },
         "The number of replicas that must be in sync for an acks=all append to be accepted.";
+    "mirror.replaced.by" Kind::Successor, None, "",
+        Text(text) => config { config.replaced_by = Successor::parse(&text) },
+        "If set, the topic is read-only, because a mirror of it in another cluster was promoted. That cluster sets it. Remove it only if nobody writes there.";
     "preallocate" Kind::Bool, None, "false",
         Bool(flag) => config { config.preallocate = flag },
         "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed. With write.caching, only a busy log reserves space: that of its next segment.";

@@ -24,10 +24,11 @@ use crate::batch::TimestampType;
 use crate::compression::Compression;
 use crate::group::GroupId;
 use crate::metadata::features::{
-    BACKUP_LEVEL, DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL,
+    BACKUP_LEVEL, DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, MIRROR_LEVEL,
     SUBJECT_STRATEGIES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
 };
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
+use crate::metadata::mirror::{REPLACED_BY, Successor};
 use std::collections::BTreeMap;
 
 /// The settings of one topic: keys and values as text. Keys that are not in the map have their defaults.
@@ -185,6 +186,8 @@ pub struct TopicConfig {
     pub remote_max_lag_ms: i64,
     /// `remote.storage.enable`. Default false.
     pub remote_storage_enable: bool,
+    /// `mirror.replaced.by`. Default `None`.
+    pub replaced_by: Option<Successor>,
     /// `retention.bytes`: the maximum size of a partition. Default `None`.
     pub retention_bytes: Option<u64>,
     /// `retention.ms`. Default 7 days.
@@ -252,6 +255,7 @@ impl Default for TopicConfig {
             remote_log_delete_on_disable: false,
             remote_max_lag_ms: HOUR_MS,
             remote_storage_enable: false,
+            replaced_by: None,
             retention_bytes: None,
             retention_ms: Some(7 * DAY_MS),
             retention_queues: Vec::new(),
@@ -359,6 +363,7 @@ pub fn level_of(key: &str, value: &str) -> u16 {
 pub fn level_of_key(key: &str) -> u16 {
     match key {
         "backup.enable" => BACKUP_LEVEL,
+        REPLACED_BY => MIRROR_LEVEL,
         "remote.max.lag.ms" => TIER_LEVEL,
         _ if key.starts_with("retention.queues") => HELD_RETENTION_LEVEL,
         "dedup.window.ms" => MESSAGE_IDS_LEVEL,

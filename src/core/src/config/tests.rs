@@ -222,7 +222,9 @@ fn describe_marks_the_settings_of_the_topic() {
 fn s04_no_setting_names_a_file_an_address_or_a_command() {
     for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {
         match key.kind {
-            Kind::Replicas | Kind::Version => assert!(normalize(key.name, "/bin/sh").is_err()),
+            Kind::Replicas | Kind::Version | Kind::Successor => {
+                assert!(normalize(key.name, "/bin/sh").is_err())
+            }
             Kind::Int { .. } | Kind::Ratio | Kind::Bool | Kind::CleanupPolicy => {}
             // Ids are only compared with those of queues.
             Kind::Queues => assert!(normalize(key.name, "a\nb").is_err()),

@@ -2,6 +2,7 @@
 
 use super::error::{ConfigError, echo};
 use crate::group::GroupId;
+use crate::metadata::mirror::Successor;
 use std::fmt;
 
 /// The unit of a value.
@@ -67,6 +68,8 @@ pub enum Kind {
     Version,
     /// A list of the ids of queues, which may be empty.
     Queues,
+    /// A [`Successor`], or nothing.
+    Successor,
 }
 
 /// The allowed values of a key, as text for a message.
@@ -139,6 +142,7 @@ impl Kind {
             Kind::Replicas => "\"*\" or a list of PARTITION:BROKER".to_owned(),
             Kind::Queues => format!("up to {MAX_QUEUES} ids of queues, separated by commas"),
             Kind::Version => "a version, such as 3.0-IV1".to_owned(),
+            Kind::Successor => "empty, or CLUSTER-ID/TOPIC-ID/MILLISECONDS".to_owned(),
         })
     }
 
@@ -165,6 +169,9 @@ impl Kind {
             Kind::CleanupPolicy => cleanup_policy(text),
             Kind::Replicas => is_replica_list(text).then(|| Value::Text(text.to_owned())),
             Kind::Queues => queue_list(text),
+            Kind::Successor => {
+                (text.is_empty() || Successor::parse(text).is_some()).then(|| Value::Text(text.to_owned()))
+            }
             Kind::Version => is_version(text).then(|| Value::Text(text.to_owned())),
         };
         value.ok_or_else(|| ConfigError::IllegalValue {

@@ -10,6 +10,8 @@ use crate::{LeaderEpoch, Offset, Timestamp, TopicId};
 const WITHOUT_ID: i16 = 3;
 const WITH_ID: i16 = 4;
 const ID_TAG: usize = 0;
+/// Marks an offset that a mirror has copied. The field is empty, and its tag is far from those of Kafka.
+const MIRRORED_TAG: u8 = 100;
 /// The maximum number of tagged fields in a value. A newer version may write fields that this version does
 /// not know.
 const MAX_TAGS: usize = 16;
@@ -30,8 +32,11 @@ pub(super) fn encode_offset(value: &CommittedOffset) -> Vec<u8> {
     }
     bytes.extend(value.at.as_millis().to_be_bytes());
     if let Some(id) = value.topic {
-        bytes.extend([1, 0, 16]);
+        bytes.extend([1 + u8::from(value.is_mirrored), 0, 16]);
         bytes.extend(id.0);
+        if value.is_mirrored {
+            bytes.extend([MIRRORED_TAG, 0]);
+        }
     }
     bytes
 }
@@ -52,6 +57,7 @@ pub(super) fn decode_offset(bytes: &[u8]) -> Result<CommittedOffset, RecordError
     };
     let at = Timestamp(i64::from_be_bytes(bytes.take()?));
     let mut topic = None;
+    let mut is_mirrored = false;
     if version == WITH_ID {
         let tags = bytes.varint()?;
         if tags > MAX_TAGS {
@@ -60,13 +66,14 @@ pub(super) fn decode_offset(bytes: &[u8]) -> Result<CommittedOffset, RecordError
         for _ in 0..tags {
             let (tag, len) = (bytes.varint()?, bytes.varint()?);
             let value = bytes.bytes(len)?;
+            is_mirrored |= tag == usize::from(MIRRORED_TAG);
             if tag == ID_TAG {
                 let id = value.try_into().map_err(|_| RecordError::Malformed("a topic's id"))?;
                 topic = Some(TopicId(id));
             }
         }
     }
-    Ok(CommittedOffset { offset, leader_epoch, metadata: metadata.into(), at, topic })
+    Ok(CommittedOffset { offset, leader_epoch, metadata: metadata.into(), at, topic, is_mirrored })
 }
 
 #[cfg(test)]
@@ -82,6 +89,7 @@ mod tests {
             metadata: "m".into(),
             at: Timestamp(3),
             topic,
+            is_mirrored: false,
         };
         let change = Change::Offset(TopicName::new("t").unwrap(), PartitionId(2), Some(value));
         GroupRecord { group: GroupId::new("g").unwrap(), change }

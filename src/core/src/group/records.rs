@@ -314,6 +314,7 @@ mod tests {
             metadata: "m".into(),
             at: Timestamp(3),
             topic: None,
+            is_mirrored: false,
         };
         let change = Change::Offset(TopicName::new("t").unwrap(), PartitionId(2), Some(value));
         GroupRecord { group: GroupId::new("g").unwrap(), change }

@@ -157,6 +157,9 @@ pub struct CommittedOffset {
     /// continue at this offset. Offsets of a deleted topic stay until they expire: they show that the group
     /// has read the topic.
     pub topic: Option<TopicId>,
+    /// Whether a mirror has copied it from another cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_mirrored: bool,
 }
 
 /// The state of a group, for people.
@@ -176,7 +179,14 @@ impl CommittedOffset {
     /// The committed offset of a group that starts at the first record of a partition.
     pub fn beginning_of(topic: TopicId, at: Timestamp) -> CommittedOffset {
         let (offset, leader_epoch) = (Offset::ZERO, LeaderEpoch::NONE);
-        CommittedOffset { offset, leader_epoch, metadata: Arc::from(""), at, topic: Some(topic) }
+        CommittedOffset {
+            offset,
+            leader_epoch,
+            metadata: Arc::from(""),
+            at,
+            topic: Some(topic),
+            is_mirrored: false,
+        }
     }
 
     /// Whether the offset belongs to this topic, not to an earlier topic with the same name.

@@ -189,6 +189,7 @@ impl Driver {
             metadata: "".into(),
             at: Timestamp(5),
             topic: None,
+            is_mirrored: false,
         };
         self.group.check_committer(&by).map_err(|refusal| refusal.code)?;
         self.group

@@ -9,6 +9,7 @@ use super::features::FeatureLevels;
 use super::history::Leadership;
 use super::image::{BrokerRegistration, Endpoint, MetadataImage, PartitionImage, TopicImage};
 use super::invariants::{self, Violation};
+use super::mirror::{MirrorState, TopicMirror};
 use super::shards::{CoordinatorRegistration, ShardLease};
 use crate::access::{AccessImage, StoredAccess};
 use crate::config::{Overrides, TopicConfig};
@@ -169,6 +170,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             to_purge: &image.to_purge,
             deleted: image.deleted_topics().map(|deleted| StoredDeletedTopic::of(deleted)).collect(),
             backup: &image.backup,
+            mirrors: &image.mirrors,
         },
     );
     // A map of up to 15 fields begins with one byte, which holds their number.
@@ -245,6 +247,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         to_purge: Arc::new(stored.to_purge),
         deleted,
         backup: stored.backup,
+        mirrors: Arc::new(stored.mirrors),
     };
     invariants::check(&image)?;
     Ok(image)
@@ -279,6 +282,8 @@ struct StoredImage {
     deleted: Vec<StoredDeletedTopic>,
     #[serde(default)]
     backup: BackupState,
+    #[serde(default)]
+    mirrors: MirrorState,
 }
 
 /// The fields of [`StoredImage`] before the topics.
@@ -313,6 +318,8 @@ struct LastFields<'a> {
     deleted: Vec<StoredDeletedTopic>,
     #[serde(skip_serializing_if = "BackupState::is_empty")]
     backup: &'a BackupState,
+    #[serde(skip_serializing_if = "MirrorState::is_empty")]
+    mirrors: &'a MirrorState,
 }
 
 fn is_empty(leaderships: &Arc<Vec<Leadership>>) -> bool {
@@ -338,6 +345,8 @@ struct StoredTopic {
     offsets_recovered: MetadataVersion,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restoring: Option<Arc<Restoring>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mirror: Option<Arc<TopicMirror>>,
 }
 
 impl StoredTopic {
@@ -352,6 +361,7 @@ impl StoredTopic {
             awaits_offsets: topic.awaits_offsets,
             offsets_recovered: topic.offsets_recovered,
             restoring: topic.restoring.clone(),
+            mirror: topic.mirror.clone(),
         }
     }
 
@@ -367,6 +377,7 @@ impl StoredTopic {
             awaits_offsets: self.awaits_offsets,
             offsets_recovered: self.offsets_recovered,
             restoring: self.restoring,
+            mirror: self.mirror,
         }
     }
 }

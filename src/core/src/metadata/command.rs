@@ -5,6 +5,7 @@ use super::backup::BackupChange;
 use super::deleted::Deletion;
 use super::history::LeadershipId;
 use super::image::Endpoint;
+use super::mirror::MirrorCommand;
 use super::tier::TierChange;
 use crate::access::{AccessChange, AccessRestore};
 use crate::config::Overrides;
@@ -86,6 +87,8 @@ pub enum Command {
     Deletion(Deletion),
     /// Notes a restore point, or restores from one.
     Backup(BackupChange),
+    /// Changes a mirror or its topics.
+    Mirror(MirrorCommand),
 }
 
 /// See [`Command::InitCluster`].

@@ -118,6 +118,9 @@ pub const SUBJECT_STRATEGIES_LEVEL: u16 = 19;
 /// The first feature level with restore points.
 pub const BACKUP_LEVEL: u16 = 19;
 
+/// The first feature level with mirrors.
+pub const MIRROR_LEVEL: u16 = 19;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -139,7 +142,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "the schema registry, and access rules for its subjects",
     "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
     "records can be delayed, and a write can expect an offset",
-    "backups; a credential stores who has issued it; message ids; groups wait for their saved offsets; deleted topics can be undeleted; retention can wait for queues; a lost schema registry is restored; delayed records can be rescheduled; dead jobs can be redriven and discarded; queues have pauses, snoozes, job timeouts and totals",
+    "backups; mirrors; a credential stores who has issued it; message ids; groups wait for their saved offsets; deleted topics can be undeleted; retention can wait for queues; a lost schema registry is restored; delayed records can be rescheduled; dead jobs can be redriven and discarded; queues have pauses, snoozes, job timeouts and totals",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -257,6 +260,7 @@ impl Command {
             Command::Tier(_) => TIER_LEVEL,
             Command::Deletion(_) => UNDELETE_LEVEL,
             Command::Backup(_) => BACKUP_LEVEL,
+            Command::Mirror(_) => MIRROR_LEVEL,
             Command::RestoreAccess(_) => ACCESS_RESTORE_LEVEL,
             // This command comes before the level that it sets. The proposer has checked that every process
             // supports that level.

@@ -5,6 +5,7 @@ use super::counts::PartitionCounts;
 use super::deleted::DeletedTopics;
 use super::history::Leadership;
 use super::limits::MAX_HOST_LEN;
+use super::mirror::{MirrorState, TopicMirror};
 pub use super::partition::PartitionImage;
 use super::shards::{CoordinatorRegistration, ShardLease};
 use crate::access::AccessImage;
@@ -158,6 +159,8 @@ pub struct TopicImage {
     pub offsets_recovered: MetadataVersion,
     /// Set while its records are copied from a restore point.
     pub restoring: Option<Arc<Restoring>>,
+    /// Set if its records are or were copied from another cluster.
+    pub mirror: Option<Arc<TopicMirror>>,
 }
 
 impl TopicImage {
@@ -214,6 +217,7 @@ pub struct MetadataImage {
     pub(super) to_purge: Arc<BTreeSet<TopicId>>,
     pub(super) deleted: DeletedTopics,
     pub(super) backup: BackupState,
+    pub(super) mirrors: Arc<MirrorState>,
 }
 
 impl MetadataImage {

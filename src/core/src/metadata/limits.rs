@@ -65,3 +65,6 @@ pub const MAX_TOPICS_TO_PURGE: usize = 200_000;
 pub const MAX_DELETED_TOPICS: usize = 10_000;
 /// The maximum number of partitions of those topics.
 pub const MAX_DELETED_PARTITIONS: usize = 50_000;
+
+/// The ids of a cluster begin at a random number from this one on. Kafka and older versions have the ids below.
+pub const FIRST_DISTINCT_PRODUCER_ID: i64 = 1 << 32;

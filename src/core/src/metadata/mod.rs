@@ -24,6 +24,7 @@ pub mod image;
 pub mod internal_topics;
 pub mod invariants;
 pub mod limits;
+pub mod mirror;
 mod partition;
 mod placement;
 mod readiness;

@@ -27,6 +27,7 @@ use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp};
 use thalweg_partition::append::{Acks, AppendOptions, SequenceRules, SharedEpochRules};
 use thalweg_partition::errors;
+use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_partition::transaction::must_confirm;
 use thalweg_proto::internal::v1::{StoreDelayedRequest, StoreDelayedResponse};
 use thalweg_proto::{ApiError, v1};
@@ -89,7 +90,10 @@ async fn append(
     let header = &batch.header;
     let (topic_id, config) = match delays.engine.metadata.image().topic(&request.topic) {
         Some(topic) if topic.is_restoring() => return Err(errors::being_restored(&request.topic)),
-        Some(topic) if topic.id.0 == *request.topic_id => (topic.id, Arc::clone(&topic.config)),
+        Some(topic) if topic.id.0 == *request.topic_id => {
+            TopicSettings::of(topic).check_not_read_only()?;
+            (topic.id, Arc::clone(&topic.config))
+        }
         Some(_) => return Err(errors::another_topic(&request.topic)),
         None => return Err(errors::unknown_topic(&request.topic)),
     };

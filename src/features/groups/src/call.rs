@@ -69,13 +69,20 @@ pub async fn restore(
     caller: &Caller,
     request: v1::CommitOffsetsRequest,
     kind: v1::GroupKind,
+    mirrored: internal::MirroredOffsets,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let v1::CommitOffsetsRequest { group_id, offsets, .. } = request;
+    let mirrored = mirrored.into();
     let is_queue = kind == v1::GroupKind::Queue;
     let group = Ids::stored(&groups.context).group(&group_id, "group_id")?;
     let metadata_version = groups.context.metadata.image().version().get();
-    let call =
-        Call::RestoreOffsets(internal::RestoreOffsets { group_id, offsets, metadata_version, is_queue });
+    let call = Call::RestoreOffsets(internal::RestoreOffsets {
+        group_id,
+        offsets,
+        metadata_version,
+        is_queue,
+        mirrored,
+    });
     match ask(groups, caller, &group, call).await? {
         (Reply::CommitOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),

@@ -10,6 +10,7 @@ use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_cluster_logs::{BrokerContext, CallFuture, ClusterLogs, LocalBroker};
 use thalweg_coordination::Coordinators;
 use thalweg_partition::Engine;
+use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply};
 use thalweg_proto::v1;
 use thalweg_runtime::byte_budget::Charge;
@@ -104,7 +105,17 @@ impl Groups {
         request: v1::CommitOffsetsRequest,
         kind: v1::GroupKind,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(call::restore(self, caller, request, kind))
+        Box::pin(call::restore(self, caller, request, kind, MirroredOffsets::Unspecified))
+    }
+
+    /// Gives a group the offsets that a mirror has copied, unless it has moved to this cluster.
+    pub fn mirror_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::CommitOffsetsRequest,
+        stage: MirroredOffsets,
+    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
+        Box::pin(call::restore(self, caller, request, v1::GroupKind::Unspecified, stage))
     }
 
     /// Serves FetchOffsets.

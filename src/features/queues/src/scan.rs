@@ -9,7 +9,7 @@ use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadBatches, ReadRequest,
     ReadSource,
 };
-use thalweg_core::batch::{BatchError, BatchIter};
+use thalweg_core::batch::{BatchError, BatchIter, RecordView};
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::partitioner::murmur2;
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
@@ -34,12 +34,18 @@ const SAME_TIME_MS: u64 = 1_000;
 #[derive(Debug, Clone, Copy)]
 struct CopyRules {
     at: TopicIdPartition,
+    /// The same partition in the cluster from which it was mirrored.
+    source: Option<TopicIdPartition>,
     /// The queue has scanned the records from this offset on.
     known_from: i64,
     is_compacted: bool,
 }
 
 impl CopyRules {
+    fn origin_of<'a>(&self, record: &RecordView<'a>) -> Option<Origin<'a>> {
+        Origin::of(record, self.at).or_else(|| Origin::of(record, self.source?))
+    }
+
     /// Whether the queue has had the original of a copy. Compaction can remove that before its scan.
     fn has_had(&self, origin: &Origin<'_>) -> bool {
         origin.record.offset >= self.known_from && !self.is_compacted && !origin.is_compacted
@@ -140,6 +146,10 @@ impl Queues {
         let topic = image.topic(&partition.topic)?;
         Some(CopyRules {
             at: TopicIdPartition { topic: topic.id, partition: partition.index },
+            source: topic
+                .mirror
+                .as_ref()
+                .map(|origin| TopicIdPartition { topic: origin.source, partition: partition.index }),
             known_from: request.known_from.unwrap_or(from.get()),
             is_compacted: topic.config.cleanup_policy.compact,
         })
@@ -227,7 +237,7 @@ fn list_records(
                 return;
             }
             if let Some(rules) = copies
-                && let Some(origin) = record.and_then(|record| Origin::of(record, rules.at))
+                && let Some(origin) = record.and_then(|record| rules.origin_of(record))
             {
                 if origin.queue == request.group_id {
                     response.replaced_offsets.push(origin.record.offset);

@@ -10,6 +10,7 @@
 mod backup;
 mod copies;
 mod long_change;
+mod mirror;
 mod records;
 mod repair;
 mod replica;

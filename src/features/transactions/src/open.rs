@@ -66,7 +66,8 @@ pub async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<Open>, O
         let at = log.topic_partition();
         let is_led = engine
             .led_here(at.topic.as_str(), at.partition.get())
-            .is_ok_and(|led| Arc::ptr_eq(led.log(), &log));
+            // The transactions of a mirror belong to the coordinators of its source.
+            .is_ok_and(|led| Arc::ptr_eq(led.log(), &log) && !led.role().settings.is_mirror);
         if is_led
             && at.topic.as_str() != OFFSETS_TOPIC
             && (log.last_stable_offset() < log.high_watermark()

@@ -101,7 +101,7 @@ fn to_acl(rule: &AccessRule) -> Option<Acl> {
     }))
 }
 
-fn to_rule(acl: &AclCreation) -> Result<v1::AccessRule, ApiError> {
+pub(crate) fn to_rule(acl: &AclCreation) -> Result<AccessRule, ApiError> {
     let resource_type = value(&RESOURCES, acl.resource_type, "resource type")?;
     let is_cluster = resource_type == ResourceType::Cluster && &*acl.resource_name == CLUSTER_NAME;
     let rule = AccessRule {
@@ -122,7 +122,7 @@ fn to_rule(acl: &AclCreation) -> Result<v1::AccessRule, ApiError> {
         }
         _ if acl.resource_name.is_empty() => "name the resource".to_owned(),
         Some(mistake) => mistake,
-        None => return Ok(rule_to_proto(&rule)),
+        None => return Ok(rule),
     };
     Err(ApiError::invalid("acl", mistake))
 }
@@ -217,7 +217,7 @@ pub(crate) async fn create_acls(call: &Call, request: CreateAclsRequest) -> Crea
     let rules = Vec::from_iter(
         request.creations.iter().map(|acl| allowed.clone().and_then(|()| to_rule(acl).map_err(refusal))),
     );
-    let valid = Vec::from_iter(rules.iter().flatten().cloned());
+    let valid = Vec::from_iter(rules.iter().flatten().map(rule_to_proto));
     let mut added = add_each(call, &valid).await.into_iter();
     let results = rules.into_iter().map(|rule| {
         let result = rule.and_then(|_| added.next().expect("each rule has a result"));

@@ -5,7 +5,7 @@ mod delegation;
 mod quotas;
 mod users;
 
-pub(crate) use acls::{authorized_operations, create_acls, delete_acls, describe_acls};
+pub(crate) use acls::{authorized_operations, create_acls, delete_acls, describe_acls, to_rule};
 pub(crate) use delegation::{create_token, describe_tokens, expire_token, renew_token};
 pub(crate) use quotas::{alter_quotas, describe_quotas};
 pub(crate) use users::{alter_users, describe_users};

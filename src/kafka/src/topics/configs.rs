@@ -21,6 +21,7 @@ use thalweg_core::config::{
     CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, OTHER_NAMES, Overrides, WITHOUT_EFFECT, level_of_key, normalize,
 };
 use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
+use thalweg_core::metadata::mirror::REPLACED_BY;
 use thalweg_proto::{ApiError, v1};
 
 // The kinds of resources.
@@ -117,7 +118,7 @@ pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
             Kind::Ratio => DOUBLE,
             Kind::Bool => BOOLEAN,
             Kind::CleanupPolicy | Kind::Replicas | Kind::Queues => LIST,
-            Kind::Choice(_) | Kind::Version => STRING,
+            Kind::Choice(_) | Kind::Version | Kind::Successor => STRING,
         };
         let value = set.get(key.name);
         message!(DescribeConfigsResourceResult {
@@ -309,8 +310,9 @@ async fn alter_topic(
     let (set, mut unset) = changes(&resource.changes, &present)?;
     let set = to_set(call, set.iter().map(|(key, value)| (&**key, Some(&**value))))?;
     if resets_others {
-        // The brokers may have set this by default, so a tool does not know that it must repeat it.
-        let is_kept = |key: &str| key == "remote.storage.enable" && present[key] == "true";
+        // The brokers or a mirror may have set these, so a tool does not know that it must repeat them.
+        let is_kept =
+            |key: &str| key == REPLACED_BY || (key == "remote.storage.enable" && present[key] == "true");
         unset = present.keys().filter(|key| !set.contains_key(*key) && !is_kept(key)).cloned().collect();
     }
     if set.is_empty() && unset.is_empty() {

@@ -112,10 +112,12 @@ impl Log {
         self.uncleanable.store(true, Ordering::Release);
     }
 
-    /// Whether missing offsets are expected: the policy contains `compact`, or the log was compacted earlier.
+    /// Whether missing offsets are expected: the log is or was compacted, or is a mirror.
     /// Other logs can have gaps too, if they were copied from a compacted log.
     pub fn may_have_gaps(&self) -> bool {
-        self.config().cleanup_compact
+        let config = self.config();
+        config.cleanup_compact
+            || config.is_mirrored
             || self.cleaned_offset().is_some()
             || self.was_compacted.load(Ordering::Acquire)
     }

@@ -27,9 +27,7 @@ pub fn open_logs(
         ..config
     };
     let logs = LogManager::open(storage, config, now, &|partition| {
-        image
-            .topic(partition.topic.as_str())
-            .map_or_else(LogConfig::default, |topic| log_config(&topic.config))
+        image.topic(partition.topic.as_str()).map_or_else(LogConfig::default, |topic| log_config(topic))
     })?;
     Ok((Arc::new(logs), known))
 }

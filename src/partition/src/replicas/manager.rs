@@ -13,7 +13,7 @@ use super::partition::{FollowersLog, Partition};
 use super::role::Role;
 use super::strays::{Verdict, judge, known_topic};
 use super::table::{Replica, Table, TopicReplicas};
-use super::{Assignment, Assignments, CatchUpCounts, Unreachable, deleted};
+use super::{Assignment, Assignments, CatchUpCounts, Unreachable, deleted, fork};
 use crate::errors;
 use crate::recovery::PreviousMetadata;
 use crate::tier::{BrokerTier, continues_tier};
@@ -253,7 +253,7 @@ impl ReplicaManager {
         }
         // First nobody can find the partitions, then their logs are deleted.
         self.table.store(Arc::new(table.clone()));
-        self.remove(&gone, image);
+        self.remove(&gone, image, &applied);
         self.open_missing(table, &missing, clock);
         self.must_purge.fetch_or(image.deleted_topics_may_differ(&applied), Ordering::Relaxed);
         self.purge_deleted(image);
@@ -302,17 +302,22 @@ impl ReplicaManager {
             let (partition, topic_id) = (log.topic_partition(), log.topic_id());
             match judge((partition, topic_id), image, known, self.me) {
                 Verdict::Keep => {}
-                Verdict::Delete => deleted.push(partition.clone()),
-                Verdict::SetAside => {
+                Verdict::Delete if !topic_id.is_some_and(|id| image.must_set_aside(id)) => {
+                    deleted.push(partition.clone())
+                }
+                Verdict::Delete | Verdict::SetAside => {
                     let known = known.and_then(|known| known_topic(known, partition, topic_id));
-                    let topic = known.or_else(|| known_topic(image, partition, topic_id));
-                    if let Err(error) = self.logs.set_log_aside(partition, topic) {
-                        tracing::error!(%partition, %error, "data that the metadata does not know could not be set aside");
-                    }
+                    self.set_aside(partition, known.or_else(|| known_topic(image, partition, topic_id)));
                 }
             }
         }
         self.delete_logs(&deleted, image);
+    }
+
+    fn set_aside(&self, partition: &TopicPartition, topic: Option<KnownTopic>) {
+        if let Err(error) = self.logs.set_log_aside(partition, topic) {
+            tracing::error!(%partition, %error, "data that the metadata does not know could not be set aside");
+        }
     }
 
     /// Keeps `lost` in the data directories until the controllers have its users, tokens, rules, roles and
@@ -350,11 +355,16 @@ impl ReplicaManager {
         if let Some(other) = before.take_if(|before| before.image.id != topic.id) {
             gone.extend(other.serving().map(Arc::clone));
         }
-        let config = match &before {
-            Some(before) if before.image.config == topic.config => None,
-            _ => Some(log_config(&topic.config)),
-        };
         let settings = TopicSettings::of(topic);
+        let config = match &before {
+            Some(before)
+                if before.image.config == topic.config
+                    && before.image.unpromoted_mirror().is_some() == settings.is_mirror =>
+            {
+                None
+            }
+            _ => Some(log_config(topic)),
+        };
         let partitions: Vec<_> = topic
             .partitions()
             .map(|(index, state)| {
@@ -376,7 +386,7 @@ impl ReplicaManager {
                         return Some(if same {
                             Replica::Serving(partition)
                         } else {
-                            self.with_role(partition, Role::of(state, &settings))
+                            self.with_role(partition, topic, Role::of(state, &settings))
                         });
                     }
                     Some(Replica::Failed(error)) => Some(error),
@@ -407,14 +417,16 @@ impl ReplicaManager {
     }
 
     /// Gives a partition a new role. After an error its log stays, and the next image tries again.
-    fn with_role(&self, partition: Arc<Partition>, role: Role) -> Replica {
-        match self.change_role(&partition, role) {
+    fn with_role(&self, partition: Arc<Partition>, topic: &TopicImage, role: Role) -> Replica {
+        let changed = fork::set_divergent_aside(&self.logs, partition.log(), topic)
+            .and_then(|()| self.change_role(&partition, role).map_err(|error| errors::of_append(&error)));
+        match changed {
             Ok(()) => Replica::Serving(partition),
             Err(error) => {
                 tracing::error!(partition = %partition.topic_partition(), %error, "the partition could not change its role");
                 partition.retire();
                 self.assignments.post(Assignment::none(&partition));
-                Replica::Failed(errors::of_append(&error))
+                Replica::Failed(error)
             }
         }
     }
@@ -431,7 +443,7 @@ impl ReplicaManager {
         if role.leader != self.me || role.leader_epoch != epoch || partition.is_retired() {
             return Ok(false);
         }
-        if role.settings.is_restoring {
+        if role.settings.takes_copies() {
             partition.log().set_complete();
         } else {
             partition.log().lead_when_complete(epoch)?;
@@ -517,8 +529,7 @@ impl ReplicaManager {
         {
             log.mark_end_missing(tier.end);
         }
-        // A leader that restores appends batches of earlier epochs, as a follower does.
-        let leads = role.leader == self.me && log.may_lead() && !role.settings.is_restoring;
+        let leads = role.leader == self.me && log.may_lead() && !role.settings.takes_copies();
         let mode = if leads { LogMode::Leading } else { LogMode::Following };
         log.begin_epoch(role.leader_epoch, mode)?;
         if planted(Bug::TruncateToHighWatermark) && mode == LogMode::Following {
@@ -576,12 +587,14 @@ impl ReplicaManager {
         // A log that was found on disk may have been opened with an older configuration.
         log.update_config(wanted.config);
         // Every replica begins there by itself, so that none in the ISR is below the leader's start.
-        if let Some(first) = topic.first_restored_offset(missing.index)
+        let first_mirrored = || topic.unpromoted_mirror()?.first_offset(missing.index);
+        if let Some(first) = topic.first_restored_offset(missing.index).or_else(first_mirrored)
             && log.log_end_offset() < first
         {
             let begun = log.truncate_fully_and_start_at(first, state.leader_epoch);
             begun.map_err(|error| errors::of_read(&error, first))?;
         }
+        fork::set_divergent_aside(&self.logs, &log, topic)?;
         let role = Role::of(state, &TopicSettings::of(topic));
         self.fence(&log, &role).map_err(|error| errors::of_append(&error))?;
         tracing::debug!(
@@ -596,13 +609,21 @@ impl ReplicaManager {
         Ok(partition)
     }
 
-    fn remove(&self, gone: &[Arc<Partition>], image: &MetadataImage) {
+    fn remove(&self, gone: &[Arc<Partition>], image: &MetadataImage, before: &MetadataImage) {
         // First stop all uses of the partitions, then delete the files.
         for partition in gone {
             partition.retire();
             self.assignments.post(Assignment::none(partition));
         }
-        let names: Vec<_> = gone.iter().map(|partition| partition.topic_partition().clone()).collect();
+        let mut names = Vec::new();
+        for partition in gone {
+            let (name, id) = (partition.topic_partition(), partition.topic_id());
+            if image.must_set_aside(id) {
+                self.set_aside(name, known_topic(before, name, Some(id)));
+            } else {
+                names.push(name.clone());
+            }
+        }
         self.delete_logs(&names, image);
     }
 
@@ -627,8 +648,10 @@ impl MissingReplica {
     /// This broker may have had them too, before its disk was replaced by an older copy.
     fn is_new(&self) -> bool {
         self.topic.partition(self.index).is_none_or(|state| {
-            // A restored partition begins above the epochs of its records.
-            let is_first_epoch = state.leader_epoch == LeaderEpoch(0) || self.topic.is_restoring();
+            // A restored or mirrored partition begins above the epochs of its records.
+            let is_first_epoch = state.leader_epoch == LeaderEpoch(0)
+                || self.topic.is_restoring()
+                || self.topic.mirror.is_some();
             is_first_epoch && state.partition_epoch == PartitionEpoch(0)
         })
     }
@@ -637,7 +660,7 @@ impl MissingReplica {
         NewLog {
             partition: TopicPartition::new(self.topic.name.clone(), self.index),
             topic_id: Some(self.topic.id).filter(|_| !planted(Bug::TopicKnownByName)),
-            config: log_config(&self.topic.config),
+            config: log_config(&self.topic),
         }
     }
 }

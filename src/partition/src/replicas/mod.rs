@@ -3,6 +3,7 @@
 mod assignment;
 mod commit_hold;
 mod deleted;
+mod fork;
 mod hand_over_requests;
 mod isr_checks;
 mod leader_contact;

@@ -9,7 +9,7 @@ use crate::Engine;
 use crate::connections::Connections;
 use crate::read::{Read, ReadLimits, read};
 use crate::replicas::{Partition, ReplicaManager, Role};
-use crate::topic_settings::{TierMode, TopicSettings, log_config};
+use crate::topic_settings::{TierMode, TopicSettings};
 use crate::trace::Tracing;
 use futures_util::FutureExt;
 use std::future::ready;
@@ -69,7 +69,7 @@ impl Fixture {
             retention_bytes,
             ..TopicConfig::default()
         };
-        let mut config = log_config(&topic);
+        let mut config = thalweg_log::LogConfig::from(&topic);
         config.local_retention.as_mut().unwrap().bytes = Some(1);
 
         let cluster = ClusterId("test".into());

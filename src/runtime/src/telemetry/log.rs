@@ -150,11 +150,12 @@ fn parse_filter(filter: &str, audit: &str) -> Result<EnvFilter, LogError> {
 }
 
 /// The crates of the broker, each with the path below `thalweg_broker` that stands for it in a filter.
-const BROKER_CRATES: [(&str, &str); 12] = [
+const BROKER_CRATES: [(&str, &str); 13] = [
     ("thalweg_partition", ""),
     ("thalweg_cluster_logs", ""),
     ("thalweg_backup", "::backup"),
     ("thalweg_backups", "::backup"),
+    ("thalweg_mirrors", "::mirror"),
     ("thalweg_coordination", "::coordinator"),
     ("thalweg_delays", "::delay"),
     ("thalweg_groups", "::group"),

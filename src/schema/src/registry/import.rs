@@ -3,7 +3,7 @@
 use super::records::Key;
 use super::register::check_numbers;
 use super::settings::{check_settings, merged, name_in_rules, settings_text};
-use super::{Change, Draft, MAX_BYTES, Registry, Rights, VersionKey, check_subject, forbidden};
+use super::{AllRights, Change, Draft, MAX_BYTES, Registry, Rights, VersionKey, check_subject, forbidden};
 use crate::invalid;
 use prost::Message;
 use thalweg_core::ErrorCode;
@@ -51,6 +51,16 @@ impl Registry {
         }
         Ok(Change { records, answer })
     }
+}
+
+/// Adds the entries of a request to a plan, with all rights. An error leaves the plan as it was.
+pub(super) fn copy_one(draft: &mut Draft, request: &v1::ImportSchemasRequest) -> Result<(), ApiError> {
+    let mut import = Import { request, rights: &AllRights, draft: Draft::new(&draft.state), parsed_bytes: 0 };
+    request.versions.iter().try_for_each(|version| import.copy_version(version).map(drop))?;
+    request.settings.iter().try_for_each(|settings| import.copy_settings(settings).map(drop))?;
+    draft.state = import.draft.state;
+    draft.records.extend(import.draft.records);
+    Ok(())
 }
 
 /// A missing permission fails the whole request. Any other error is the problem of one entry.

@@ -8,6 +8,7 @@ mod delete;
 mod ids;
 mod import;
 mod merge;
+mod mirror;
 mod read;
 mod records;
 mod register;
@@ -21,6 +22,7 @@ mod usage;
 
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
+pub use mirror::{RegistryFormat, SourceRegistry};
 pub use records::{is_history, takes_ids};
 pub use register::MAX_VERSIONS;
 pub use rights::{AllRights, Rights};

@@ -21,7 +21,7 @@ use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersio
 use thalweg_proto::{ApiError, v1};
 
 /// The memory that an entry needs besides its bytes: in the maps, and for each reference.
-const ENTRY_BYTES: usize = 256;
+pub(super) const ENTRY_BYTES: usize = 256;
 
 #[derive(Debug)]
 pub(super) enum Key {

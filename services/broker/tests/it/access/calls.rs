@@ -469,6 +469,16 @@ pub fn all(name: &str) -> Vec<Call> {
     {
         calls.push(Call { needs_super_user: true, ..call("BackupService", method, alter, empty()) });
     }
+    for method in [
+        "CreateMirror",
+        "AlterMirror",
+        "DescribeMirrors",
+        "PromoteMirror",
+        "RecopyMirrorTopic",
+        "DeleteMirror",
+    ] {
+        calls.push(Call { needs_super_user: true, ..call("MirrorService", method, alter, empty()) });
+    }
     let operate = &[(Operate, Cluster)];
     for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
         calls.push(call("AdminService", method, operate, empty()));

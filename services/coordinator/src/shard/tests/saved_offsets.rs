@@ -98,6 +98,7 @@ fn restore_call(offsets: &[(i32, i64)], metadata_version: u64) -> ShardCall {
         offsets,
         metadata_version,
         is_queue: false,
+        ..Default::default()
     })
 }
 

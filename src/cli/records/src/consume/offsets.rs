@@ -178,6 +178,7 @@ mod tests {
                     metadata: "tab\there".into(),
                     at: Timestamp(7),
                     topic: None,
+                    is_mirrored: false,
                 }),
             ),
         };

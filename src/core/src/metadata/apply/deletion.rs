@@ -98,6 +98,7 @@ fn undo(image: &mut MetadataImage, id: TopicId, accept_loss: bool) -> Result<Res
         *partition = Arc::new(undeleted_partition(image, &deleted, partition, replicas));
     }
 
+    super::mirror::release_if_orphaned(image, &mut topic);
     let name = topic.name.clone();
     let outdated = mark_outdated(&topic, |_| is_outdated(image, &deleted));
     image.deleted.remove(id);

@@ -9,6 +9,7 @@ mod coordinators;
 mod deletion;
 mod elect_leaders;
 mod hand_over;
+mod mirror;
 mod partitions;
 mod reassignments;
 mod recovery;
@@ -60,6 +61,7 @@ pub fn apply(
         Command::DeleteTopic(command) => topics::delete(image, command),
         Command::Deletion(command) => deletion::change(image, command),
         Command::Backup(command) => backup::change(image, command),
+        Command::Mirror(command) => mirror::change(image, command),
         Command::CreatePartitions(command) => partitions::create(image, command),
         Command::AlterTopicConfig(command) => topics::alter_config(image, command),
         Command::AllocateProducerIds(command) => allocate_producer_ids(image, *command),

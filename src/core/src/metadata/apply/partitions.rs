@@ -20,6 +20,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn create(image: &mut MetadataImage, command: &CreatePartitions) -> Result<Response, Refusal> {
+    super::mirror::check_not_read_only(existing_topic(image, &command.name, "topic")?)?;
+    extend(image, command)
+}
+
+/// Adds partitions, also to a topic that is read-only.
+pub(super) fn extend(image: &mut MetadataImage, command: &CreatePartitions) -> Result<Response, Refusal> {
     let topic = existing_topic(image, &command.name, "topic")?;
     super::backup::check_not_restoring(topic)?;
     let (name, id, current) = (topic.name.clone(), topic.id, topic.partitions.len());

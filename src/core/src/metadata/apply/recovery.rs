@@ -48,6 +48,7 @@ fn begin(image: &mut MetadataImage, command: &BeginRecovery) -> Result<Response,
     put_changes(image, changes);
     let changes = image.topics().map(|topic| mark_outdated(topic, |_| true)).collect();
     put_changes(image, changes);
+    super::mirror::pause_all(image);
     image.recovered = image.version;
     Ok(Response::Done)
 }
@@ -205,6 +206,7 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
                 awaits_offsets: false,
                 offsets_recovered: MetadataVersion(0),
                 restoring: None,
+                mirror: None,
             }
         }
     };
@@ -230,6 +232,9 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
     put_changes(image, vec![outdated]);
     Arc::make_mut(&mut image.to_purge).remove(&command.id);
     image.deleted.remove(command.id);
+    if image.mirrors.set_aside.contains(&command.id) {
+        Arc::make_mut(&mut image.mirrors).set_aside.retain(|id| *id != command.id);
+    }
     super::coordinators::reassign_shards(image, None);
     Ok(Response::Topic { name: command.name.clone(), id: command.id })
 }

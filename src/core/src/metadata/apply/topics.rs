@@ -2,6 +2,7 @@
 
 use super::backup::{check_name_is_free, check_not_restoring};
 use super::coordinators::reassign_shards;
+use super::mirror::{check_not_copied, with_epochs};
 use super::partitions::{check_assignments, check_room, check_total, choose_replicas, new_partition};
 use super::{existing_topic, find_changes_of, is_active_in, put_changes, rules};
 use crate::config::{self, ConfigError, Overrides, TopicConfig};
@@ -75,6 +76,7 @@ pub(super) fn insert(
         awaits_offsets: false,
         offsets_recovered: image.last_loss_of_offsets(),
         restoring,
+        mirror: None,
     };
     image.topic_names.insert(topic.id, topic.name.clone());
     image.topics.insert(topic.name.clone(), Arc::new(topic));
@@ -123,7 +125,27 @@ pub(super) fn take_out(image: &mut MetadataImage, topic: &TopicImage) {
     reassign_shards(image, None);
 }
 
+/// Applies a user's change of settings.
 pub(super) fn alter_config(
+    image: &mut MetadataImage,
+    command: &AlterTopicConfig,
+) -> Result<Response, Refusal> {
+    let before = Arc::clone(existing_topic(image, &command.name, "topic")?);
+    let mut next = image.clone();
+    let done = reconfigure(&mut next, command)?;
+    let after = existing_topic(&next, &command.name, "topic")?;
+    check_not_copied(&before, &after.overrides)?;
+    // A leader that serves the new epoch has stopped taking writes. So a mirror can tell that it has them all.
+    if before.config.replaced_by.is_none() && after.config.replaced_by.is_some() {
+        let raised = with_epochs(after, |_, own| own.next());
+        put_changes(&mut next, vec![raised]);
+    }
+    *image = next;
+    Ok(done)
+}
+
+/// Changes settings, also those that a topic gets from its source.
+pub(super) fn reconfigure(
     image: &mut MetadataImage,
     command: &AlterTopicConfig,
 ) -> Result<Response, Refusal> {

@@ -14,6 +14,7 @@ mod eligible;
 mod features;
 mod hand_over;
 mod history;
+mod mirror;
 mod properties;
 mod readiness;
 mod reassignments;

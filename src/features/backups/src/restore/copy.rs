@@ -222,7 +222,11 @@ impl Copy<'_> {
                 began_after: None,
             };
             let batch = marker.encode(self.source.spec.begun_at);
-            markers.push(batches::placed(&batch, self.end().advance(place), first_epoch(self.saved)));
+            markers.push(thalweg_core::batch::placed(
+                &batch,
+                self.end().advance(place),
+                first_epoch(self.saved),
+            ));
         }
         self.append(markers).await
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use thalweg_backup::SavedPartition;
 use thalweg_core::metadata::backup::{BackupChange, RestoreScope, RestoreStep, Restoring};
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_core::metadata::mirror::REPLACED_BY;
 use thalweg_core::{ErrorCode, Retriable};
 
 /// The time between two looks at the copies.
@@ -75,6 +76,8 @@ pub fn add_topic(target: &Target<'_>) -> RestoreStep {
     if target.is_renamed() {
         // The queues read the original, so the copy would keep its records for ever.
         overrides.remove("retention.queues");
+        // A mirror has replaced only the original.
+        overrides.remove(REPLACED_BY);
     }
     let partitions = i32::try_from(saved.partitions.len()).unwrap_or(i32::MAX);
     RestoreStep::AddTopic {

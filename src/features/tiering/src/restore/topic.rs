@@ -12,6 +12,7 @@ use thalweg_cluster_logs::caller::Access;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::config::TopicConfig;
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_core::metadata::mirror::REPLACED_BY;
 use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::metadata::{Command, MetadataImage, TopicImage, dry_run};
 use thalweg_core::{ErrorCode, Moment, Timestamp, TopicId, TopicName};
@@ -132,6 +133,10 @@ impl TopicPlan {
     /// The command that creates the topic.
     pub fn command(&self, request: &Request) -> CreateTopic {
         let mut overrides = self.source.saved.settings.clone();
+        if self.name.as_str() != self.source.saved.name.as_str() {
+            // A mirror has replaced only the original.
+            overrides.remove(REPLACED_BY);
+        }
         overrides.extend(request.configs.clone());
         overrides.insert(ENABLE.to_owned(), "true".to_owned());
         let partitions = count(self.partition_count);

@@ -1,0 +1,126 @@
+//! Turns a topic that the source has replaced into a mirror of its replacement.
+
+use super::{Link, own_groups, topics};
+use crate::problem::Problem;
+use crate::source::{View, positions};
+use std::time::Duration;
+use thalweg_cluster_logs::logs::{
+    Deadlines, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest, PartitionRef,
+};
+use thalweg_core::metadata::TopicImage;
+use thalweg_core::metadata::mirror::{Fork, ForkPoint, TopicChange, TopicMirror};
+use thalweg_core::{Offset, TopicId};
+use thalweg_kafka::source::{self as wire, Bound, SourceTopic};
+use tokio::time::Instant;
+
+/// The time limit for the bounds of this cluster's logs.
+const LOOKUP_TIME: Duration = Duration::from_secs(5);
+
+/// Checks that an existing topic may become a mirror of the source's topic with its name.
+pub fn check(link: Link<'_>, own: &TopicImage, source: &SourceTopic) -> Result<(), Problem> {
+    let successor = own.config.replaced_by.as_ref();
+    let is_replaced =
+        successor.is_some_and(|one| one.cluster == link.spec.source_cluster && one.topic == source.id);
+    Err(Problem::lasting(match (is_replaced, link.spec.is_failback) {
+        (true, true) => return Ok(()),
+        (true, false) => "it is not copied, because it exists here; use `thalweg mirror failback` for it",
+        (false, true) => {
+            "it is not copied, because the source has not fenced the topic with its name here; see `thalweg mirror \
+             describe` there, or exclude it"
+        }
+        (false, false) => {
+            "it is not copied, because a topic with its name exists here; delete that, or exclude it"
+        }
+    }))
+}
+
+/// Lets the replicas set their divergent records aside, and continue from the fork. If the rest of a log cannot be
+/// trusted, the whole topic is set aside, and the next round copies it anew.
+pub async fn adopt(
+    link: Link<'_>,
+    view: &View,
+    own: &TopicImage,
+    source: &SourceTopic,
+) -> Result<(), Problem> {
+    let own_bounds = own_bounds(link, own).await?;
+    let change = match fork_points(link, view, own, source, &own_bounds).await? {
+        None => {
+            tracing::warn!(mirror = link.name, topic = %own.name, id = %own.id, "the whole topic is set aside");
+            TopicChange::SetAside
+        }
+        Some(points) => {
+            if points.iter().zip(&own_bounds).any(|(point, (_, end))| *end > point.offset) {
+                own_groups::rewind_to_fork(link, own, &points).await?;
+            }
+            let origin = topics::origin(link, source);
+            TopicChange::Adopt(TopicMirror {
+                can_fence: true,
+                caught_up_at: own
+                    .config
+                    .replaced_by
+                    .as_ref()
+                    .map_or(origin.since, |successor| successor.since),
+                fork: Some(Fork { set_aside_as: TopicId(rand::random()), points }),
+                ..origin
+            })
+        }
+    };
+    Ok(link.mirrors.change_topics(link.name, vec![(own.id, change)]).await?)
+}
+
+/// Where each log differs from the source's. `None` if the topic must be copied anew.
+async fn fork_points(
+    link: Link<'_>,
+    view: &View,
+    own: &TopicImage,
+    source: &SourceTopic,
+    own_bounds: &[(Offset, Offset)],
+) -> Result<Option<Vec<ForkPoint>>, Problem> {
+    let name = own.name.as_str();
+    // A promotion has raised the source's epochs above those of this topic. So its fork is where they end there.
+    let epochs = own.partitions.iter().map(|partition| partition.leader_epoch);
+    let asked = Vec::from_iter(positions(name, source).zip(epochs));
+    if asked.len() < own.partitions.len() || asked.iter().any(|(at, own_epoch)| at.leader_epoch <= *own_epoch)
+    {
+        return Ok(None);
+    }
+    let forks = link.source.locate(view, &asked, wire::epoch_ends).await;
+    let source_starts = link.source.bounds(view, &[(name, source)], Bound::Start).await.remove(0)?;
+    let mut points = Vec::new();
+    for (index, (fork, partition)) in forks.into_iter().zip(&own.partitions).enumerate() {
+        let (offset, _) = fork?;
+        let (start, end) = own_bounds[index];
+        if partition.tier.as_ref().is_some_and(|tier| tier.is_outdated) {
+            return Err(Problem::passing("it is looking for its records in the object store"));
+        }
+        // The source forgets the epochs of deleted records, and then names its log start.
+        let is_fork_unknown = offset > Offset::ZERO && offset <= source_starts[index] && start < end;
+        let is_uploaded = partition.tier.as_ref().is_some_and(|tier| tier.end > offset);
+        // Divergent records may have removed earlier ones with their keys.
+        let is_compacted = own.config.cleanup_policy.compact && end > offset;
+        if is_fork_unknown || is_uploaded || is_compacted || start > offset {
+            return Ok(None);
+        }
+        points.push(ForkPoint { offset, last_epoch: partition.leader_epoch });
+    }
+    Ok(Some(points))
+}
+
+/// The log start and the high watermark of each partition.
+async fn own_bounds(link: Link<'_>, own: &TopicImage) -> Result<Vec<(Offset, Offset)>, Problem> {
+    let at = |(index, _)| PartitionRef { topic: own.name.to_string(), topic_id: Some(own.id), index };
+    let mut bounds = Vec::new();
+    for some in Vec::from_iter(own.partitions().map(at)).chunks(MAX_PARTITIONS) {
+        let request = OffsetsRequest {
+            partitions: some.to_vec(),
+            query: OffsetQuery::Latest,
+            isolation: Isolation::ReadUncommitted,
+            deadlines: Deadlines::at(Instant::now() + LOOKUP_TIME),
+        };
+        for found in link.mirrors.logs.offsets(request).await? {
+            let found = found?;
+            bounds.push((found.log_start.unwrap_or(Offset::ZERO), found.required()?));
+        }
+    }
+    Ok(bounds)
+}

@@ -1,0 +1,214 @@
+//! Reads the offsets of the source's groups and queues, and commits them here.
+
+use super::{Ends, Link, own_groups};
+use crate::problem::{Findings, Problem};
+use crate::source::View;
+use crate::{own_caller, spec};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use thalweg_core::metadata::mirror::Phase;
+use thalweg_core::{ErrorCode, LeaderEpoch};
+use thalweg_kafka::source::{self as wire, Code, GroupOffset, ListedGroup, shown};
+use thalweg_proto::internal::v1::MirroredOffsets;
+use thalweg_proto::{ApiError, v1};
+use tokio::time::Instant;
+
+/// The most groups of one request to the source.
+const GROUPS_PER_REQUEST: usize = 50;
+/// The most memory for the offsets of all groups, in bytes.
+const MAX_OFFSETS_BYTES: usize = 256 << 20;
+/// The most offsets in one commit.
+const OFFSETS_PER_COMMIT: usize = 500;
+/// How many groups commit at the same time.
+const PARALLEL_COMMITS: usize = 32;
+/// The offsets of a group are sent again after this time, in case they have expired here or were lost.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A group or a queue of the source.
+#[derive(Debug, Clone)]
+pub struct SourceGroup {
+    pub listed: ListedGroup,
+    pub offsets: Vec<GroupOffset>,
+}
+
+impl SourceGroup {
+    /// How messages name it.
+    pub fn subject(&self) -> String {
+        subject(&self.listed)
+    }
+}
+
+fn subject(listed: &ListedGroup) -> String {
+    format!("{} {}", if listed.is_queue { "queue" } else { "group" }, shown(&listed.id))
+}
+
+/// The groups that the mirror copies, ordered by id, as far as they can be read.
+pub async fn read(link: Link<'_>, view: &View, require_stable: bool) -> (Vec<SourceGroup>, Findings) {
+    let bytes = AtomicUsize::new(0);
+    let reads = view.metadata.brokers.values().map(|address| read_at(link, address, require_stable, &bytes));
+    let (mut groups, mut findings) = (Vec::new(), Findings::default());
+    for read in join_all(Vec::from_iter(reads)).await {
+        let results = findings.ok(read.map_err(|problem| problem.about("groups"))).unwrap_or_default();
+        groups.extend(results.into_iter().filter_map(|result| findings.ok(result)));
+    }
+    groups.sort_by(|one, other| one.listed.id.cmp(&other.listed.id));
+    (groups, findings)
+}
+
+/// The groups that one broker coordinates. `bytes` counts the memory that those of all brokers take.
+async fn read_at(
+    link: Link<'_>,
+    address: &str,
+    require_stable: bool,
+    bytes: &AtomicUsize,
+) -> Result<Vec<Result<SourceGroup, Problem>>, Problem> {
+    let mut listed = link.source.call(address, &wire::list_groups()).await??;
+    listed.retain(|group| spec::matches_any(&link.spec.groups, &group.id));
+    listed.sort_by_key(|group| group.is_queue);
+    let mut results = Vec::new();
+    let of_one_kind = listed.chunk_by(|one, next| one.is_queue == next.is_queue);
+    for some in Vec::from_iter(of_one_kind.flat_map(|all| all.chunks(GROUPS_PER_REQUEST))) {
+        let ids = Vec::from_iter(some.iter().map(|group| group.id.as_str()));
+        let request = if some[0].is_queue {
+            wire::queue_offsets(&ids)
+        } else {
+            wire::group_offsets(&ids, require_stable)
+        };
+        let mut response = link.source.call(address, &request).await?;
+        for group in some {
+            let offsets = match response.remove(&group.id) {
+                Some(Err(Code::UNKNOWN_GROUP)) => continue,
+                Some(offsets) => offsets.map_err(Problem::from),
+                None => Err(Problem::passing("the source has not told its offsets")),
+            };
+            let offsets = offsets.map_err(|problem| problem.about(subject(group)));
+            let sizes = offsets.iter().flatten().map(|one| size_of::<GroupOffset>() + one.metadata.len());
+            let size = size_of::<SourceGroup>() + group.id.len() + sizes.sum::<usize>();
+            if bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_OFFSETS_BYTES {
+                let message = format!(
+                    "their offsets take more than {} MiB; copy fewer groups",
+                    MAX_OFFSETS_BYTES >> 20
+                );
+                return Err(Problem::lasting(message));
+            }
+            results.push(offsets.map(|offsets| SourceGroup { listed: group.clone(), offsets }));
+        }
+    }
+    Ok(results)
+}
+
+/// Commits offsets, and remembers them, so that a group that has not moved costs nothing.
+#[derive(Default)]
+pub struct Committer {
+    sent: BTreeMap<String, (Vec<v1::OffsetToCommit>, Instant)>,
+}
+
+impl Committer {
+    /// Commits the offsets in the topics of `ends`. Returns the number of groups that have such offsets now.
+    pub async fn commit(
+        &mut self,
+        link: Link<'_>,
+        groups: &[SourceGroup],
+        ends: &Ends,
+        stage: MirroredOffsets,
+    ) -> (usize, Findings) {
+        let mut before = std::mem::take(&mut self.sent);
+        let mut commits = Vec::new();
+        for group in groups {
+            let offsets = Vec::from_iter(group.offsets.iter().filter_map(|offset| within(offset, ends)));
+            // A queue's offsets do not expire, and a reset would undo the work of its workers here.
+            let is_recent = |at: &Instant| group.listed.is_queue || at.elapsed() < REPEAT_INTERVAL;
+            match before.remove(&group.listed.id).filter(|(sent, at)| *sent == offsets && is_recent(at)) {
+                Some(known) => _ = self.sent.insert(group.listed.id.clone(), known),
+                None if offsets.is_empty() => {}
+                None => commits
+                    .push(async move { (group, commit_one(link, group, &offsets, stage).await, offsets) }),
+            }
+        }
+        let mut findings = Findings::default();
+        for (group, result, offsets) in
+            stream::iter(commits).buffered(PARALLEL_COMMITS).collect::<Vec<_>>().await
+        {
+            match result {
+                Ok(()) => _ = self.sent.insert(group.listed.id.clone(), (offsets, Instant::now())),
+                Err(error) if matches!(error.code, ErrorCode::GroupNotEmpty | ErrorCode::OffsetConflict) => {
+                    findings.notes.push(format!(
+                        "{} keeps its own offsets, because it runs in this cluster",
+                        group.subject()
+                    ))
+                }
+                Err(error) => findings.problems.push(Problem::from(error).about(group.subject())),
+            }
+        }
+        (self.sent.len(), findings)
+    }
+}
+
+/// An offset as it is committed here. `None` if its partition is not copied.
+fn within(offset: &GroupOffset, ends: &Ends) -> Option<v1::OffsetToCommit> {
+    let topic = ends.0.get(&*offset.topic)?;
+    let end = *topic.offsets.get(usize::try_from(offset.partition.get()).ok()?)?;
+    // Kafka accepts any offset. One beyond the end would skip the records that are written after a promotion.
+    let has_epoch = offset.offset <= end && offset.leader_epoch >= LeaderEpoch(0);
+    Some(v1::OffsetToCommit {
+        topic: offset.topic.to_string(),
+        topic_id: topic.id.0.to_vec().into(),
+        partition: offset.partition.get(),
+        offset: offset.offset.min(end).get(),
+        metadata: offset.metadata.clone(),
+        leader_epoch: has_epoch.then(|| offset.leader_epoch.get()),
+    })
+}
+
+async fn commit_one(
+    link: Link<'_>,
+    group: &SourceGroup,
+    offsets: &[v1::OffsetToCommit],
+    stage: MirroredOffsets,
+) -> Result<(), ApiError> {
+    let group_id = &group.listed.id;
+    if group.listed.is_queue {
+        return move_queue(link, group_id, offsets, stage).await;
+    }
+    let mut refusal = None;
+    for some in offsets.chunks(OFFSETS_PER_COMMIT) {
+        let request = v1::CommitOffsetsRequest {
+            group_id: group_id.clone(),
+            offsets: some.to_vec(),
+            ..Default::default()
+        };
+        let response = link.mirrors.destination.commit_offsets(&own_caller(), request, stage).await?;
+        refusal = refusal.or(response.results.into_iter().find_map(|result| result.error));
+    }
+    refusal.map_or(Ok(()), |error| Err(ApiError::from_proto(&error)))
+}
+
+/// Moves a queue, except in the partitions where its workers in this cluster have come at least as far.
+async fn move_queue(
+    link: Link<'_>,
+    id: &str,
+    offsets: &[v1::OffsetToCommit],
+    stage: MirroredOffsets,
+) -> Result<(), ApiError> {
+    let own = own_groups::queue_partitions(link, id).await?;
+    let worked_on = own.iter().filter(|one| one.accepted_total.unwrap_or(0) > 0 || one.dead_total > 0);
+    let reached = BTreeMap::from_iter(worked_on.map(|one| ((&one.topic, one.partition), one.start_offset)));
+    let image = link.image();
+    let is_due = |one: &&v1::OffsetToCommit| {
+        let origin = image.topic(&one.topic).and_then(|topic| topic.unpromoted_mirror());
+        origin.is_some_and(|origin| (origin.phase == Phase::Copying) == (stage == MirroredOffsets::Running))
+            && reached.get(&(&one.topic, one.partition)).is_none_or(|start| *start < Some(one.offset))
+    };
+    let new = |one: &v1::OffsetToCommit| v1::NewOffset {
+        topic: one.topic.clone(),
+        partition: one.partition,
+        offset: one.offset,
+    };
+    for some in Vec::from_iter(offsets.iter().filter(is_due).map(new)).chunks(OFFSETS_PER_COMMIT) {
+        own_groups::reset(link, id, v1::GroupKind::Queue, some.to_vec()).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,214 @@
+//! The first active broker's part of a mirror: everything but the records.
+
+mod barrier;
+mod failback;
+pub mod groups;
+mod own_groups;
+pub mod promoted;
+pub mod rules;
+pub mod schemas;
+pub mod topics;
+
+pub use barrier::Ends;
+
+use crate::Mirrors;
+use crate::problem::{Findings, Problem};
+use crate::source::{Source, View};
+use crate::status::Following;
+use crate::tasks::Task;
+use barrier::CatchUps;
+use groups::{Committer, SourceGroup};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::logs::Isolation;
+use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::mirror::MirrorSpec;
+use thalweg_core::planted::{Bug, planted};
+use thalweg_proto::internal::v1::MirroredOffsets;
+use tokio::time::{Instant, sleep};
+
+/// The shortest pause between two rounds.
+const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// The longest one. In between, rounds take a fifth of the time.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The time between two looks at settings, schemas, access rules and promoted topics.
+const SLOW_INTERVAL: Duration = Duration::from_secs(3);
+
+/// One mirror, with the connections to its source.
+#[derive(Clone, Copy)]
+pub struct Link<'a> {
+    pub mirrors: &'a Mirrors,
+    pub name: &'a str,
+    pub spec: &'a MirrorSpec,
+    pub source: &'a Source,
+}
+
+impl Link<'_> {
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.mirrors.engine.metadata.snapshot()
+    }
+
+    /// Whether the mirror is neither paused nor promoted.
+    fn is_active(&self) -> bool {
+        self.image()
+            .mirrors()
+            .get(self.name)
+            .is_some_and(|mirror| mirror.pause.is_none() && !mirror.is_promoted)
+    }
+}
+
+/// Does the work whenever this is the first active broker. Never ends.
+pub async fn run(task: &Task) {
+    let engine = &task.mirrors.engine;
+    let is_first =
+        || engine.metadata.image().active_brokers().next().is_some_and(|first| first.id == engine.me);
+    let mut versions = engine.metadata.watch();
+    loop {
+        if !is_first() {
+            *task.status.following.lock() = None;
+            let _ = versions.wait_for(|_| is_first()).await;
+        }
+        task.status.following.lock().get_or_insert_with(Following::new);
+        let source = Source::new(&task.mirrors.dialer, &task.spec);
+        let link = Link { mirrors: &task.mirrors, name: &task.name, spec: &task.spec, source: &source };
+        tokio::select! {
+            () = follow_topics_and_groups(task, link) => {}
+            () = follow_the_rest(task, link) => {}
+            _ = async { versions.wait_for(|_| !is_first()).await.is_ok() } => {}
+        }
+    }
+}
+
+fn publish(task: &Task, work: &'static str, findings: Findings) {
+    if let Some(following) = &mut *task.status.following.lock() {
+        following.set(work, findings);
+    }
+}
+
+/// Pauses after a round that began at this time.
+async fn pause(begun: Instant, least: Duration) {
+    sleep((begun.elapsed() * 4).clamp(least, MAX_PAUSE)).await;
+}
+
+/// Offsets of groups, and the ends that the source's logs had after they were read. When the copy has reached
+/// these ends, it has all that the groups have read, and all that they have written before their commits.
+struct PendingOffsets {
+    read_at: Instant,
+    groups: Vec<SourceGroup>,
+    ends: Ends,
+}
+
+/// The state between two rounds of [`follow_topics_and_groups`].
+#[derive(Default)]
+struct Rounds {
+    pending: Option<PendingOffsets>,
+    committer: Committer,
+    catch_ups: CatchUps,
+}
+
+/// Never ends.
+async fn follow_topics_and_groups(task: &Task, link: Link<'_>) {
+    let mut rounds = Rounds::default();
+    loop {
+        let begun = Instant::now();
+        if link.is_active() {
+            // This needs no source, so offsets that were read before an outage still arrive.
+            rounds.commit_if_reached(task, link).await;
+            let findings = rounds.read(task, link).await.unwrap_or_else(Findings::from);
+            if findings.problems.iter().any(|problem| !problem.is_lasting) {
+                link.source.ask_another();
+            }
+            publish(task, "topics", findings);
+            rounds.commit_if_reached(task, link).await;
+        } else {
+            ["topics", "groups", "commits"]
+                .into_iter()
+                .for_each(|work| publish(task, work, Findings::default()));
+        }
+        pause(begun, MIN_PAUSE).await;
+    }
+}
+
+impl Rounds {
+    /// Reads the groups, then the topics, and then their ends. The order matters: see [`PendingOffsets`].
+    async fn read(&mut self, task: &Task, link: Link<'_>) -> Result<Findings, Problem> {
+        let read_at = Instant::now();
+        let groups = if self.pending.is_none() {
+            let brokers = link.source.view(Some(&[])).await?;
+            let (groups, findings) = groups::read(link, &brokers, false).await;
+            publish(task, "groups", findings);
+            Some(groups)
+        } else {
+            None
+        };
+        let view = topics::view_all(link).await?;
+        let topics::Discovery { mut findings, is_complete } = topics::discover(link, &view).await;
+        let (ends, missing) = Ends::of_mirror(link, &view).await;
+        let is_complete = is_complete && missing.is_empty();
+        findings.problems.extend(missing);
+        findings.ok(self.catch_ups.note(link, &ends).await);
+
+        self.pending.take_if(|pending| !ends.has_topics_of(&pending.ends));
+        if let Some(groups) = groups.filter(|_| is_complete) {
+            self.pending = Some(PendingOffsets { read_at, groups, ends });
+        }
+        Ok(findings)
+    }
+
+    async fn commit_if_reached(&mut self, task: &Task, link: Link<'_>) {
+        let Some(pending) = &self.pending else { return };
+        let behind = pending.ends.behind(link.mirrors, Isolation::ReadCommitted).await;
+        if !behind.is_empty() && !planted(Bug::MirrorOffsetsAhead) {
+            return;
+        }
+        let (_, findings) =
+            self.committer.commit(link, &pending.groups, &pending.ends, MirroredOffsets::Running).await;
+        if let Some(following) = &mut *task.status.following.lock()
+            && findings.problems.iter().all(|problem| problem.is_lasting)
+        {
+            following.offsets_read_at = Some(pending.read_at);
+        }
+        publish(task, "commits", findings);
+        self.pending = None;
+    }
+}
+
+/// Never ends.
+async fn follow_the_rest(task: &Task, link: Link<'_>) {
+    let mut schemas = schemas::Reader::default();
+    loop {
+        let begun = Instant::now();
+        let is_active = link.is_active();
+        let mut findings = Findings::default();
+        // A pause does not hold back the fencing of a source.
+        if (is_active || promoted::has_any(link))
+            && let Some(view) = findings.ok(topics::view_all(link).await)
+        {
+            findings.extend(promoted::watch(link, &view).await);
+            if is_active {
+                findings.extend(copy_the_rest(link, &view, &mut schemas).await);
+            }
+        }
+        // A source that is switched off after a migration is no problem.
+        if !is_active && !promoted::must_fence(&link.image(), link.name) {
+            findings.problems.retain(|problem| problem.is_lasting);
+        }
+        publish(task, "rest", findings);
+        pause(begun, SLOW_INTERVAL).await;
+    }
+}
+
+/// Copies the settings of topics, the schemas and the access rules.
+pub async fn copy_the_rest(link: Link<'_>, view: &View, schemas: &mut schemas::Reader) -> Findings {
+    let mut findings = topics::copy_settings(link, view).await;
+    if link.spec.copies_schemas {
+        findings
+            .extend(schemas.copy(link, view).await.unwrap_or_else(|problem| problem.about("schemas").into()));
+    }
+    if link.spec.copies_rules {
+        findings.extend(
+            rules::copy(link, view).await.unwrap_or_else(|problem| problem.about("access rules").into()),
+        );
+    }
+    findings
+}

@@ -1,0 +1,152 @@
+//! Reads the topic of the source's schema registry, and lets this cluster's registry follow it.
+
+use super::Link;
+use crate::own_caller;
+use crate::problem::{Findings, Problem};
+use crate::source::{View, positions};
+use std::time::Duration;
+use thalweg_core::batch::{BatchError, BatchIter};
+use thalweg_core::config::catalogue::MAX_MESSAGE_BYTES;
+use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
+use thalweg_core::{Offset, TopicId};
+use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
+use thalweg_runtime::blocking;
+use thalweg_schema::{RegistryFormat, SourceRegistry};
+use tokio::time::Instant;
+
+/// The usual topic of Confluent's registry.
+const CONFLUENT_TOPIC: &str = "_schemas";
+/// The size of one fetch.
+const FETCH_BYTES: usize = 4 << 20;
+/// How long the source may wait for its disk.
+const FETCH_WAIT: Duration = Duration::from_secs(1);
+/// An unchanged source is compared again after this time, because this cluster's registry can change too.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The source's registry, up to some offset of its topic.
+#[derive(Default, Clone)]
+pub struct Reader {
+    topic: TopicId,
+    next: Offset,
+    registry: SourceRegistry,
+    /// The first record that cannot be read, and why.
+    unreadable: Option<String>,
+    /// The last copy: up to which offset, when, and what it could not copy.
+    copied: Option<(Offset, Instant, Vec<String>)>,
+}
+
+impl Reader {
+    /// Reads the new records, and copies what has changed.
+    pub async fn copy(&mut self, link: Link<'_>, view: &View) -> Result<Findings, Problem> {
+        let names = link
+            .spec
+            .schemas_topic
+            .as_deref()
+            .map_or(vec![SCHEMAS_TOPIC, CONFLUENT_TOPIC], |name| vec![name]);
+        let view = link.source.view_at(&view.address, Some(&names)).await?;
+        let Some((name, topic)) = names.iter().find_map(|name| Some((*name, view.topic(name)?))) else {
+            return missing(link, &view, &names);
+        };
+        if topic.partitions.len() > 1 {
+            return Err(Problem::lasting(format!("{name} has several partitions, so it is no registry")));
+        }
+        if topic.id != self.topic {
+            *self = Reader { topic: topic.id, ..Reader::default() };
+        }
+        self.read(link, &view, name, topic).await?;
+
+        let is_current =
+            |(end, at, _): &(Offset, Instant, _)| *end == self.next && at.elapsed() < REPEAT_INTERVAL;
+        if !self.registry.is_empty() && !self.copied.as_ref().is_some_and(is_current) {
+            let problems =
+                link.mirrors.destination.copy_schemas(&own_caller(), self.registry.clone()).await?;
+            self.copied = Some((self.next, Instant::now(), problems));
+        }
+        let problems = self.copied.iter().flat_map(|(.., problems)| problems).chain(&self.unreadable);
+        let problems =
+            problems.map(|text| Problem::lasting(wire::shown(text)).about("a schema is not copied"));
+        Ok(Findings { problems: problems.collect(), notes: Vec::new() })
+    }
+
+    /// Reads up to the present end of the topic.
+    async fn read(
+        &mut self,
+        link: Link<'_>,
+        view: &View,
+        name: &str,
+        topic: &SourceTopic,
+    ) -> Result<(), Problem> {
+        let format = if name == SCHEMAS_TOPIC { RegistryFormat::Thalweg } else { RegistryFormat::Confluent };
+        let bound = async |bound| {
+            Ok::<_, Problem>(link.source.bounds(view, &[(name, topic)], bound).await.remove(0)?[0])
+        };
+        let end = bound(Bound::End).await?;
+        if end < self.next {
+            *self = Reader { topic: topic.id, ..Reader::default() };
+        }
+        if self.next < end {
+            self.next = self.next.max(bound(Bound::Start).await?);
+        }
+        let Some(at) = positions(name, topic).next() else { return Ok(()) };
+        let leader = view.leader(&at).ok_or_else(|| Problem::passing(format!("{name} has no leader")))?;
+        while self.next < end {
+            let mut response =
+                link.source.call(leader, &wire::fetch(&[(at, self.next)], FETCH_BYTES, FETCH_WAIT)).await??;
+            let batches =
+                response.partitions.remove(&(at.topic_id, at.partition)).transpose()?.map(|one| one.batches);
+            let mut next = self.clone();
+            let applied =
+                blocking::run(move || next.apply(format, &batches.unwrap_or_default()).map(|()| next)).await;
+            let next = applied.map_err(|error| Problem::passing(error.to_string()))?;
+            let next =
+                next.map_err(|error| Problem::passing(format!("{name} has a damaged batch: {error}")))?;
+            if next.next == self.next {
+                return Err(Problem::passing(format!("the source sends no records of {name}")));
+            }
+            *self = next;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, format: RegistryFormat, batches: &[u8]) -> Result<(), BatchError> {
+        let mut scratch = Vec::new();
+        for batch in BatchIter::new(batches) {
+            let batch = match batch {
+                Err(BatchError::Truncated { .. }) => break,
+                batch => batch?,
+            };
+            batch.verify()?;
+            if !batch.header.attributes.is_control() {
+                for record in batch.records(&mut scratch, MAX_MESSAGE_BYTES as usize)? {
+                    let record = record?;
+                    if record.offset >= self.next
+                        && let Err(why) =
+                            self.registry.apply(format, record.key.unwrap_or_default(), record.value)
+                    {
+                        self.unreadable
+                            .get_or_insert_with(|| format!("the record at offset {}: {why}", record.offset));
+                    }
+                }
+            }
+            self.next = self.next.max(batch.header.next_offset());
+        }
+        Ok(())
+    }
+}
+
+/// Tells a source without a registry from one that hides it.
+fn missing(link: Link<'_>, view: &View, names: &[&str]) -> Result<Findings, Problem> {
+    let errors = names.iter().filter_map(|name| view.metadata.topics.get(*name)?.as_ref().err().copied());
+    let names = names.join(" or ");
+    match errors.into_iter().find(|code| *code != Code::UNKNOWN_TOPIC) {
+        None if link.spec.schemas_topic.is_none() => Ok(Findings::default()),
+        None => Err(Problem::lasting(format!("the source has no topic {names}"))),
+        // The source does not tell whether the topic exists.
+        Some(code) if code.is_denial() && link.spec.schemas_topic.is_none() => {
+            let note =
+                format!("no schemas are copied, because the mirror's user may not read the topic {names}");
+            Ok(Findings { problems: Vec::new(), notes: vec![note] })
+        }
+        Some(code) => Err(code.into()),
+    }
+}

@@ -1,0 +1,211 @@
+//! Promotes mirror topics. The metadata says how far a promotion is, so a repeated call continues it.
+
+mod close;
+mod planned;
+
+pub use close::close_here;
+
+use crate::follow::Link;
+use crate::problem::{Problem, shortened};
+use crate::source::Source;
+use crate::{Mirrors, describe, find, own_caller, peer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::metadata::mirror::{AbortedTransaction, MirrorChange, Promotion, TopicChange};
+use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::{Offset, PartitionId, ProducerId, Timestamp, TopicId};
+use thalweg_proto::internal::v1::{CloseMirrorPartitionsRequest, ClosedMirrorPartition};
+use thalweg_proto::{ApiError, v1};
+use tokio::time::{Instant, sleep};
+
+/// How long a call waits for one condition before it reports what it waits for.
+const WAIT_TIME: Duration = Duration::from_secs(5);
+/// The time between two looks at such a condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The closed partitions of each topic, by index.
+type Closed = BTreeMap<TopicId, Vec<ClosedMirrorPartition>>;
+
+pub async fn promote(
+    mirrors: &Mirrors,
+    request: v1::PromoteMirrorRequest,
+) -> Result<v1::PromoteMirrorResponse, ApiError> {
+    let image = mirrors.current_image().await?;
+    let mirror = find(&image, &request.name)?;
+    let members =
+        BTreeSet::from_iter(image.topics_of_mirror(&request.name).map(|(topic, _)| topic.name.as_str()));
+    if let Some(index) = request.topics.iter().position(|name| !members.contains(name.as_str())) {
+        let name = thalweg_kafka::source::shown(&request.topics[index]);
+        return Err(ApiError::invalid(format!("topics[{index}]"), format!("the mirror has no topic {name}")));
+    }
+    let before = describe::describe_one(mirrors, &image, &request.name, mirror).await;
+    let source = Source::new(&mirrors.dialer, &mirror.spec);
+    let link = Link { mirrors, name: &request.name, spec: &mirror.spec, source: &source };
+    let selection = Selection(request.topics.iter().map(String::as_str).collect());
+
+    let mut response = v1::PromoteMirrorResponse::default();
+    let result = if mirror.is_promoted {
+        Ok(())
+    } else if request.force {
+        forced(link, &selection, &before, request.dry_run, &mut response).await
+    } else {
+        let result = planned::promote(link, &selection, request.dry_run, &mut response).await;
+        // A dry run creates no topic and copies no schema, so it relies on what the last attempts have found.
+        let known = before.problems.first().filter(|_| request.dry_run && selection.is_all());
+        result.and_then(|()| known.map_or(Ok(()), |problem| Err(Problem::lasting(problem))))
+    };
+    match result {
+        Ok(()) if selection.is_all() && !request.dry_run => {
+            // The mirror may have created a topic meanwhile.
+            if let Err(error) = mirrors.change(&request.name, MirrorChange::SetPromoted).await {
+                response.waiting_for = error.message;
+            }
+        }
+        Ok(()) => {}
+        Err(problem) if problem.is_lasting => return Err(problem.into()),
+        Err(problem) => response.waiting_for = problem.message,
+    }
+
+    let image = link.image();
+    let mut progress =
+        BTreeMap::from_iter(before.topics.into_iter().map(|topic| (topic.name.clone(), topic)));
+    for (topic, origin) in image.topics_of_mirror(&request.name).filter(|(topic, _)| selection.has(topic)) {
+        response.topics.push(describe::topic_of(mirror, topic, origin, progress.remove(topic.name.as_str())));
+    }
+    if response.waiting_for.is_empty() && !request.force && !request.dry_run {
+        response.topics.iter_mut().for_each(|topic| topic.lag = Some(0));
+    }
+    response.notes.push(what_stays_behind(link, &image));
+    Ok(v1::PromoteMirrorResponse { notes: shortened(response.notes), ..response })
+}
+
+/// The names of the topics to promote. None stand for all.
+struct Selection<'a>(BTreeSet<&'a str>);
+
+impl Selection<'_> {
+    fn is_all(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn has(&self, topic: &TopicImage) -> bool {
+        self.is_all() || self.0.contains(topic.name.as_str())
+    }
+
+    /// Those of the topics that are not promoted yet.
+    fn unpromoted(&self, link: Link<'_>) -> Vec<Arc<TopicImage>> {
+        let image = link.image();
+        let topics = image.topics_of_mirror(link.name).filter(|(_, origin)| origin.phase.is_read_only());
+        topics.map(|(topic, _)| topic).filter(|topic| self.has(topic)).cloned().collect()
+    }
+}
+
+fn what_stays_behind(link: Link<'_>, image: &MetadataImage) -> String {
+    let mut parts = vec!["users", "quotas"];
+    if !link.spec.copies_rules {
+        parts.push("access rules");
+    }
+    if !link.spec.copies_schemas {
+        parts.push("schemas");
+    }
+    if image.topics_of_mirror(link.name).any(|(_, origin)| origin.can_fence) {
+        parts.extend(["roles", "access rules for subjects", "waiting delayed records"]);
+        parts.extend(["the settings of queues", "their lists of dead jobs"]);
+    }
+    format!("these stay behind at the source: {}", parts.join(", "))
+}
+
+/// Promotes topics without a call to their source.
+async fn forced(
+    link: Link<'_>,
+    selection: &Selection<'_>,
+    before: &v1::MirrorDescription,
+    is_dry_run: bool,
+    response: &mut v1::PromoteMirrorResponse,
+) -> Result<(), Problem> {
+    response.notes.push(match before.offsets_age_ms {
+        Some(age) => {
+            format!("the group offsets are {:.1} s old; groups read later records again", age as f64 / 1e3)
+        }
+        None => "the age of the group offsets is not known; groups read later records again".to_owned(),
+    });
+    response.notes.extend(before.notes.iter().cloned());
+    if is_dry_run {
+        return Ok(());
+    }
+    let at = link.mirrors.engine.clock.now();
+    let topics = selection.unpromoted(link);
+    change_all(link, &topics, TopicChange::Stop { is_forced: true }).await?;
+    let (closed, result) = close(link, &topics, true).await;
+    finish(link, closed, at, false).await?;
+    if link.spec.copies_schemas
+        && selection.is_all()
+        && let Err(error) = link.mirrors.destination.skip_uncopied_schema_ids(&own_caller()).await
+    {
+        response.notes.push(format!("new schemas may get ids that the source has used: {}", error.message));
+    }
+    result
+}
+
+async fn change_all(link: Link<'_>, topics: &[Arc<TopicImage>], change: TopicChange) -> Result<(), Problem> {
+    let changes = topics.iter().map(|topic| (topic.id, change.clone()));
+    Ok(link.mirrors.change_topics(link.name, changes.collect()).await?)
+}
+
+/// Has the leaders commit all that they have. Returns the topics whose partitions are all closed, and an error if
+/// others are left.
+async fn close(link: Link<'_>, topics: &[Arc<TopicImage>], abort: bool) -> (Closed, Result<(), Problem>) {
+    let until = Instant::now() + WAIT_TIME;
+    let mut closed = Closed::new();
+    let mut open = Vec::from_iter(topics.iter().map(|topic| topic.id));
+    loop {
+        let image = link.image();
+        let topic_ids = open.iter().map(|id| id.0.to_vec().into()).collect();
+        let request =
+            CloseMirrorPartitionsRequest { topic_ids, metadata_version: image.version().get(), abort };
+        let mut found: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for partition in peer::close(link.mirrors, &request).await {
+            found.entry(partition.topic_id.clone()).or_default().insert(partition.partition, partition);
+        }
+        // Another call may have promoted or deleted a topic.
+        let mut left = Vec::from_iter(open.iter().filter_map(|id| image.topic_by_id(*id)));
+        left.retain(|topic| {
+            let partitions = found.remove(&topic.id.0[..]).filter(|all| all.len() == topic.partitions.len());
+            closed.extend(partitions.map(|all| (topic.id, all.into_values().collect())));
+            !closed.contains_key(&topic.id) && topic.unpromoted_mirror().is_some()
+        });
+        let Some(first) = left.first() else { return (closed, Ok(())) };
+        if Instant::now() >= until {
+            let message = format!(
+                "topic {} has a partition without a leader or without enough replicas here",
+                first.name
+            );
+            return (closed, Err(Problem::passing(message)));
+        }
+        open = left.iter().map(|topic| topic.id).collect();
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Lets clients write to closed topics.
+async fn finish(link: Link<'_>, closed: Closed, at: Timestamp, has_fenced: bool) -> Result<(), Problem> {
+    let image = link.image();
+    let change = |(id, partitions): (TopicId, Vec<ClosedMirrorPartition>)| {
+        let aborted =
+            partitions.iter().flat_map(|partition| &partition.aborted).map(|one| AbortedTransaction {
+                partition: PartitionId(one.partition),
+                producer_id: ProducerId(one.producer_id),
+                first_offset: Offset(one.first_offset),
+            });
+        let can_fence = image.topic_by_id(id).is_some_and(|topic| crate::follow::promoted::can_fence(topic));
+        let promotion = Promotion {
+            at,
+            ends: partitions.iter().map(|partition| Offset(partition.end)).collect(),
+            is_source_fenced: has_fenced && can_fence,
+            aborted: aborted.collect(),
+        };
+        let leader_epochs = partitions.iter().map(|partition| i64::from(partition.leader_epoch)).sum();
+        (id, TopicChange::Finish { leader_epochs, promotion })
+    };
+    Ok(link.mirrors.change_topics(link.name, closed.into_iter().map(change).collect()).await?)
+}

@@ -1,0 +1,282 @@
+//! A planned promotion: no record and no commit of the source is lost.
+//!
+//! ```text
+//!   catch up ─► fence the source, or see that it is quiet ─► wait for its transactions and its last records
+//!            ─► stop the copy ─► compare the logs ─► commit the final offsets ─► see that the source has not moved
+//!            ─► let clients write
+//! ```
+
+use super::{Closed, POLL_INTERVAL, Selection, WAIT_TIME, change_all, close, finish};
+use crate::count;
+use crate::follow::groups::{self, Committer, SourceGroup};
+use crate::follow::promoted::{can_fence, fence};
+use crate::follow::{self, Ends, Link, schemas, topics};
+use crate::problem::Problem;
+use crate::source::{View, positions};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::logs::Isolation;
+use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_core::metadata::TopicImage;
+use thalweg_core::metadata::mirror::{Phase, TopicChange};
+use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_kafka::source::{self as wire, Bound};
+use thalweg_proto::internal::v1::MirroredOffsets;
+use thalweg_proto::v1;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// A source that cannot be fenced must take no write for this long.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+
+pub(super) async fn promote(
+    link: Link<'_>,
+    selection: &Selection<'_>,
+    is_dry_run: bool,
+    response: &mut v1::PromoteMirrorResponse,
+) -> Result<(), Problem> {
+    check_states(link, &selection.unpromoted(link))?;
+    let view = topics::view_all(link).await?;
+    if !is_dry_run {
+        // An earlier attempt may have stopped the copy, and the source may have moved since.
+        let mut stopped = selection.unpromoted(link);
+        stopped.retain(|topic| topic.mirror.as_ref().is_some_and(|origin| origin.phase != Phase::Copying));
+        change_all(link, &stopped, TopicChange::Resume).await?;
+        let mut findings = topics::discover(link, &view).await.findings;
+        if !selection.is_all() {
+            // These are about other topics.
+            findings.problems.retain(|problem| !problem.is_lasting);
+        }
+        findings.extend(follow::copy_the_rest(link, &view, &mut schemas::Reader::default()).await);
+        response.notes.extend(findings.into_notes()?);
+    }
+    let topics = selection.unpromoted(link);
+    if let Some(topic) = topics.iter().find(|topic| topics::is_gone(topic, &view)) {
+        let message = format!(
+            "the source has deleted topic {}; delete it here, or promote it with --force",
+            topic.name
+        );
+        return Err(Problem::lasting(message));
+    }
+    let (fenceable, others): (Vec<_>, Vec<_>) = topics.iter().cloned().partition(|topic| can_fence(topic));
+    let first_ends = read_ends(link, &view, &topics, Bound::End).await?;
+    let first_read_at = Instant::now();
+    if !is_dry_run {
+        // Producers must not be refused for all the time that a long catch-up takes.
+        wait_for_copy(link, &first_ends).await?;
+    }
+    if !others.is_empty() {
+        sleep_until(first_read_at + QUIET_TIME).await;
+        check_unmoved(&first_ends, &read_ends(link, &view, &others, Bound::End).await?)?;
+    }
+    // All that can refuse the promotion is tried before the source becomes read-only.
+    let (groups, findings) = groups::read(link, &view, false).await;
+    findings.into_notes()?;
+    let view = fence_all(link, view, &fenceable, true).await?;
+    if is_dry_run {
+        response.notes.extend(still_running(&groups, &first_ends));
+        response.group_count = count(groups.iter().filter(|group| reads_any(group, &first_ends)).count());
+        return Ok(());
+    }
+
+    let at = link.mirrors.engine.clock.now();
+    let view = fence_all(link, view, &fenceable, false).await?;
+    let ends = wait_for_transactions(link, &view, &topics).await?;
+    wait_for_copy(link, &ends).await?;
+    change_all(link, &topics, TopicChange::Stop { is_forced: false }).await?;
+    let completed = complete(link, &view, &selection.unpromoted(link), &ends, response).await;
+    let completed = async { finish(link, completed?, at, true).await }.await;
+    if completed.is_err() {
+        // If this fails too, the topics stay read-only, and the next call resumes them.
+        let _ = change_all(link, &topics, TopicChange::Resume).await;
+    }
+    completed
+}
+
+fn check_states(link: Link<'_>, topics: &[Arc<TopicImage>]) -> Result<(), Problem> {
+    if link.image().mirrors().get(link.name).is_some_and(|mirror| mirror.pause.is_some()) {
+        return Err(Problem::lasting("the mirror is paused; resume it, or promote it with --force"));
+    }
+    for topic in topics {
+        let why = match topic.mirror.as_ref().map(|origin| &origin.phase) {
+            Some(Phase::Failed(reason)) => {
+                format!("its copy has failed ({reason}); copy it again, or use --force")
+            }
+            Some(Phase::Promoting { is_forced: true, .. }) => {
+                "a forced failover has begun; use --force".to_owned()
+            }
+            _ => continue,
+        };
+        return Err(Problem::lasting(why).about(format_args!("topic {}", topic.name)));
+    }
+    Ok(())
+}
+
+/// Fences the sources that can be, and returns the metadata with their new epochs.
+async fn fence_all(
+    link: Link<'_>,
+    mut view: View,
+    topics: &[Arc<TopicImage>],
+    is_dry_run: bool,
+) -> Result<View, Problem> {
+    if !topics.is_empty() {
+        let now = link.mirrors.engine.clock.now();
+        let fenced = fence(link, &view, topics, |_| now, is_dry_run).await;
+        view.metadata
+            .topics
+            .extend(fenced.map_err(|problem| problem.about("the source cannot be fenced"))?.metadata.topics);
+    }
+    Ok(view)
+}
+
+/// Reads a bound of all partitions. It retries, because the leaders learn of a fence a moment after each other.
+async fn read_ends(
+    link: Link<'_>,
+    view: &View,
+    topics: &[Arc<TopicImage>],
+    bound: Bound,
+) -> Result<Ends, Problem> {
+    let until = Instant::now() + WAIT_TIME / 2;
+    loop {
+        let (ends, problems) = Ends::read(link, view, topics, bound).await;
+        match problems.into_iter().next() {
+            None => return Ok(ends),
+            Some(problem) if problem.is_lasting || Instant::now() >= until => return Err(problem),
+            Some(_) => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// Waits until the source has no open transaction. Returns its ends then.
+async fn wait_for_transactions(
+    link: Link<'_>,
+    view: &View,
+    topics: &[Arc<TopicImage>],
+) -> Result<Ends, Problem> {
+    let until = Instant::now() + WAIT_TIME;
+    loop {
+        let stable = read_ends(link, view, topics, Bound::StableEnd).await?;
+        let ends = read_ends(link, view, topics, Bound::End).await?;
+        let Some((name, _)) = ends.0.iter().find(|(name, topic)| stable.0.get(*name) != Some(topic)) else {
+            return Ok(ends);
+        };
+        if Instant::now() >= until {
+            return Err(Problem::passing(format!("a transaction is open in topic {name} at the source")));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn wait_for_copy(link: Link<'_>, ends: &Ends) -> Result<(), Problem> {
+    let until = Instant::now() + WAIT_TIME;
+    loop {
+        let behind = ends.behind(link.mirrors, Isolation::ReadUncommitted).await;
+        let Some((name, lag)) = behind.iter().max_by_key(|(_, lag)| **lag) else { return Ok(()) };
+        if Instant::now() >= until {
+            let others = if behind.len() > 1 {
+                format!(", and {} other topics are behind", behind.len() - 1)
+            } else {
+                String::new()
+            };
+            return Err(Problem::passing(format!("topic {name} lacks {lag} offsets{others}")));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Fails if a topic of `later` has other ends than before.
+fn check_unmoved(before: &Ends, later: &Ends) -> Result<(), Problem> {
+    match later.0.iter().find(|(name, topic)| before.0.get(*name) != Some(topic)) {
+        Some((name, _)) => Err(Problem::lasting(format!(
+            "the source still takes writes to topic {name}; stop its producers or revoke their rights"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The steps after the copy has stopped. Returns the closed partitions.
+async fn complete(
+    link: Link<'_>,
+    view: &View,
+    topics: &[Arc<TopicImage>],
+    ends: &Ends,
+    response: &mut v1::PromoteMirrorResponse,
+) -> Result<Closed, Problem> {
+    let (closed, result) = close(link, topics, false).await;
+    result?;
+    let (groups, findings) = groups::read(link, view, true).await;
+    response.notes.extend(findings.into_notes()?);
+    let (group_count, findings) =
+        Committer::default().commit(link, &groups, ends, MirroredOffsets::Final).await;
+    response.notes.extend(findings.into_notes()?);
+    response.notes.extend(still_running(&groups, ends));
+    response.group_count = count(group_count);
+
+    // New metadata, because a topic may have got partitions.
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()).chain([OFFSETS_TOPIC]));
+    let view = link.source.view_at(&view.address, Some(&names)).await?;
+    check_all_groups_listed(link, &view, &groups).await?;
+    check_unmoved(ends, &read_ends(link, &view, topics, Bound::End).await?)?;
+    compare_logs(link, &view, ends, &closed).await?;
+    // Only a transaction whose marker has expired at the source can be open here.
+    let (closed, result) = close(link, topics, true).await;
+    result.and_then(|()| check_ends(ends, &closed))?;
+    Ok(closed)
+}
+
+/// A list of groups lacks those whose coordinator is offline or is moving, and does not say so.
+async fn check_all_groups_listed(link: Link<'_>, view: &View, groups: &[SourceGroup]) -> Result<(), Problem> {
+    let shards = view.topic(OFFSETS_TOPIC).into_iter().flat_map(|topic| positions(OFFSETS_TOPIC, topic));
+    let is_offline = Vec::from_iter(shards).iter().any(|at| view.leader(at).is_none());
+    let (again, findings) = groups::read(link, view, false).await;
+    findings.into_notes()?;
+    if is_offline
+        || !again.iter().map(|group| &group.listed.id).eq(groups.iter().map(|group| &group.listed.id))
+    {
+        return Err(Problem::passing("the coordinators of the source are changing"));
+    }
+    Ok(())
+}
+
+/// Checks that each log ends exactly where its source does.
+fn check_ends(ends: &Ends, closed: &Closed) -> Result<(), Problem> {
+    for (name, topic) in &ends.0 {
+        let own = closed.get(&topic.id).into_iter().flatten().map(|partition| Offset(partition.end));
+        if !own.eq(topic.offsets.iter().copied()) {
+            return Err(Problem::passing(format!("topic {name} does not end where its source does")));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the source still has the last record of each log. It may have lost records a moment ago.
+async fn compare_logs(link: Link<'_>, view: &View, ends: &Ends, closed: &Closed) -> Result<(), Problem> {
+    check_ends(ends, closed)?;
+    let (mut asked, mut own_ends) = (Vec::new(), Vec::new());
+    for (name, topic) in &ends.0 {
+        let partitions = view.topic(name).into_iter().flat_map(|source| positions(name, source));
+        for (at, own) in partitions.zip(&closed[&topic.id]).filter(|(_, own)| own.last_epoch >= 0) {
+            asked.push((at, LeaderEpoch(own.last_epoch)));
+            own_ends.push(Offset(own.end));
+        }
+    }
+    let found = link.source.locate(view, &asked, wire::epoch_ends).await;
+    for (((at, own_epoch), own_end), found) in asked.into_iter().zip(own_ends).zip(found) {
+        let (end, epoch) = found?;
+        if epoch != own_epoch || end < own_end {
+            return Err(Problem::passing(format!("{}-{} differs from its source", at.topic, at.partition)));
+        }
+    }
+    Ok(())
+}
+
+fn reads_any(group: &SourceGroup, ends: &Ends) -> bool {
+    group.offsets.iter().any(|offset| ends.0.contains_key(&*offset.topic))
+}
+
+/// A note for each group that may commit more at the source.
+fn still_running(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
+    let running = groups.iter().filter(|group| group.listed.has_members && reads_any(group, ends));
+    running
+        .map(|group| format!("{} still runs at the source; its later commits stay there", group.subject()))
+        .collect()
+}

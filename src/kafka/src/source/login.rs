@@ -1,0 +1,41 @@
+//! The first requests of a connection: the versions, and SASL.
+
+use super::{Code, MIB, Request};
+use bytes::Bytes;
+use kafka_wire::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+/// The versions that a broker serves, by the key of the API.
+#[derive(Debug, Clone, Default)]
+pub struct Versions(BTreeMap<i16, RangeInclusive<i16>>);
+
+impl Versions {
+    /// Whether the broker serves a request.
+    pub fn serves<T>(&self, request: &Request<T>) -> bool {
+        self.0.get(&request.key).is_some_and(|versions| versions.contains(&request.version))
+    }
+}
+
+/// ApiVersions, in the version that every broker serves.
+pub fn api_versions() -> Request<Versions> {
+    Request::new(&ApiVersionsRequest::default(), 0, MIB, |response| {
+        let apis = response.api_keys.into_iter();
+        Ok(Versions(apis.map(|api| (api.api_key, api.min_version..=api.max_version)).collect()))
+    })
+}
+
+/// SaslHandshake: chooses a mechanism.
+pub fn handshake(mechanism: &str) -> Request<Result<(), Code>> {
+    let request = message!(SaslHandshakeRequest { mechanism: mechanism.into() });
+    Request::new(&request, 1, MIB, |response| Ok(Code::check(response.error_code)))
+}
+
+/// SaslAuthenticate: sends one message of the mechanism, and gets the server's. The text of an error is left out,
+/// because it can repeat the credentials.
+pub fn authenticate(auth_bytes: Bytes) -> Request<Result<Bytes, Code>> {
+    let request = message!(SaslAuthenticateRequest { auth_bytes });
+    Request::new(&request, 2, MIB, |response| {
+        Ok(Code::check(response.error_code).map(|()| response.auth_bytes))
+    })
+}

@@ -1,0 +1,166 @@
+//! Copies another cluster's registry from the records of its topic (ADR 63).
+
+mod confluent;
+
+use super::import::copy_one;
+use super::{AllRights, Change, Draft, Registry, VersionKey};
+use std::collections::BTreeSet;
+use thalweg_core::group::decode_lease_marker;
+use thalweg_proto::internal::v1::SchemaRecord;
+use thalweg_proto::{ApiError, v1};
+
+/// The format of the topic in which a registry stores its state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RegistryFormat {
+    /// Thalweg's `__schemas`.
+    Thalweg,
+    /// The JSON of Confluent's registry, which Karapace and Redpanda write too.
+    Confluent,
+}
+
+/// The registry of a mirror's source, as far as its records were read. A clone is cheap.
+#[derive(Debug, Clone, Default)]
+pub struct SourceRegistry {
+    state: Registry,
+    /// The versions that were deleted permanently, each with its id.
+    removed: imbl::OrdSet<(VersionKey, i32)>,
+}
+
+impl SourceRegistry {
+    /// Applies the next record of the registry's topic.
+    ///
+    /// Errors: the record cannot be read, or the registry is too large. The state is unchanged then.
+    pub fn apply(&mut self, format: RegistryFormat, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
+        let records = match format {
+            RegistryFormat::Thalweg if decode_lease_marker(key, value) != Ok(None) => Vec::new(),
+            RegistryFormat::Thalweg => {
+                vec![SchemaRecord {
+                    key: key.to_vec().into(),
+                    value: value.map(|value| value.to_vec().into()),
+                }]
+            }
+            RegistryFormat::Confluent => confluent::records(&self.state, key, value)?,
+        };
+        let mut next = Draft::new(&self.state);
+        next.add(records).map_err(|error| error.message)?;
+        if next.state.bytes + self.removed.len() * super::records::ENTRY_BYTES > super::MAX_BYTES {
+            return Err("the registry is larger than Thalweg's limit".to_owned());
+        }
+        for difference in self.state.versions.diff(&next.state.versions) {
+            use imbl::ordmap::DiffItem::{Add, Remove, Update};
+            match difference {
+                Remove(key, old) => self.removed.insert((key.clone(), old.id)),
+                Update { old: (key, old), new: (_, new) } if old.id != new.id => {
+                    self.removed.insert((key.clone(), old.id))
+                }
+                Add(..) | Update { .. } => None,
+            };
+        }
+        self.state = next.state;
+        Ok(())
+    }
+
+    /// Whether the source has no version, and has removed none.
+    pub fn is_empty(&self) -> bool {
+        self.state.versions.is_empty() && self.removed.is_empty()
+    }
+}
+
+impl Registry {
+    /// Makes this registry agree with a source: ids, versions, deletions and settings. The answer names what
+    /// cannot be copied, for example because an id means another schema here.
+    pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<Vec<String>>, ApiError> {
+        let mut draft = Draft::new(self);
+        let mut problems = Vec::new();
+        // A schema has a higher id than those that it references, so it is removed before them.
+        let mut removed = Vec::from_iter(source.removed.iter());
+        removed.sort_by_key(|(_, id)| std::cmp::Reverse(*id));
+        for (key, id) in removed {
+            let has =
+                |registry: &Registry| registry.versions.get(key).is_some_and(|version| version.id == *id);
+            if has(&draft.state)
+                && !has(&source.state)
+                && let Err(error) = remove(&mut draft, key)
+            {
+                problems.push(problem(key, &error));
+            }
+        }
+
+        let mut waiting = Vec::from_iter(source.state.by_id.iter().filter_map(|(_, key)| {
+            source.state.exported(key).filter(|version| !draft.state.agrees(key, &source.state, version))
+        }));
+        // After an import at the source, a schema can have a lower id than one that it references.
+        let failures = loop {
+            let before = waiting.len();
+            let mut failures = Vec::new();
+            waiting.retain(|version| {
+                let request =
+                    v1::ImportSchemasRequest { versions: vec![version.clone()], ..Default::default() };
+                let Err(error) = copy_one(&mut draft, &request) else { return false };
+                failures.push(problem(&(version.subject.as_str().into(), version.version), &error));
+                true
+            });
+            if waiting.len() == before {
+                break failures;
+            }
+        };
+        problems.extend(failures);
+
+        let subjects = BTreeSet::from_iter(source.state.versions.keys().map(|(subject, _)| &**subject));
+        for (subject, settings) in &source.state.settings {
+            // The mode stays behind: a source is often made read-only for the move.
+            let settings = Some(v1::SubjectSettings { mode: 0, ..*settings });
+            let settings = vec![v1::ImportedSettings { subject: subject.to_string(), settings }];
+            let request = v1::ImportSchemasRequest { settings, ..Default::default() };
+            if (subject.is_empty() || subjects.contains(&**subject))
+                && let Err(error) = copy_one(&mut draft, &request)
+            {
+                problems.push(format!("the settings of subject {subject:?}: {}", error.message));
+            }
+        }
+        draft.add(draft.state.skip_ids(source.state.highest_id))?;
+        Ok(Change { records: draft.records, answer: problems })
+    }
+
+    /// A version with its schema.
+    fn exported(&self, key: &VersionKey) -> Option<v1::SchemaVersion> {
+        let version = self.versions.get(key)?;
+        let stored = self.schemas.get(&version.id)?;
+        Some(v1::SchemaVersion {
+            subject: key.0.to_string(),
+            version: key.1,
+            id: version.id,
+            guid: stored.guid.clone(),
+            schema: stored.schema.clone(),
+            is_deleted: version.is_deleted,
+        })
+    }
+
+    /// Whether this registry has a version of the source already. Nothing is parsed.
+    fn agrees(&self, key: &VersionKey, source: &Registry, version: &v1::SchemaVersion) -> bool {
+        self.versions.get(key) == source.versions.get(key)
+            && self.schemas.get(&version.id).is_some_and(|own| own.schema == version.schema)
+    }
+}
+
+/// Deletes a version permanently.
+fn remove(draft: &mut Draft, (subject, number): &VersionKey) -> Result<(), ApiError> {
+    for permanent in [false, true] {
+        if permanent || draft.state.is_live(&(subject.clone(), *number)) {
+            let request = v1::DeleteSchemaVersionsRequest {
+                subject: subject.to_string(),
+                version: Some(*number),
+                permanent,
+            };
+            draft.add(draft.state.delete(&request, &AllRights)?.records)?;
+        }
+    }
+    Ok(())
+}
+
+fn problem((subject, number): &VersionKey, error: &ApiError) -> String {
+    format!("version {number} of subject {subject:?}: {}", error.message)
+}
+
+#[cfg(test)]
+mod tests;

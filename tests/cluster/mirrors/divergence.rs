@@ -1,0 +1,83 @@
+//! A source that no longer continues the copy is reported by name, and the copy keeps its records.
+
+use super::{Site, await_copy, await_text, first_topic, numbers, read};
+use crate::harness::{Commands, copy_folder};
+
+/// A source whose topic `t` has five records, and its complete copy.
+fn start() -> (Site, Site) {
+    let source = Site::with_topic(&[]);
+    source.write("t", &numbers(0..5));
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    (source, copy)
+}
+
+#[test]
+#[ignore = "slow"]
+fn m06_a_recreated_topic_is_named_and_is_copied_on_request() {
+    let (source, copy) = start();
+    source.ok("topic delete t");
+    source.ok("topic create t --partitions 1");
+    source.write("t", &numbers(100..110));
+    let id = source.json("topic describe t")[0]["topic_id"].take();
+    await_text(&copy, "cluster health", id.as_str().unwrap());
+    assert_eq!(read(&copy, "t"), numbers(0..5));
+    copy.command("mirror promote m").run().refused(&["has deleted topic t"]);
+
+    copy.ok("mirror recopy m t");
+    await_copy(&source, &copy, "t");
+    copy.ok("cluster set-aside restore t --as before");
+    assert_eq!(read(&copy, "before"), numbers(0..5));
+}
+
+#[test]
+#[ignore = "slow"]
+fn another_cluster_at_the_same_address_is_not_copied() {
+    let (Site { dev, kafka }, copy) = start();
+    drop(dev);
+    let other = Site::start_at(kafka, &[]);
+    other.ok("topic create t u --partitions 1");
+    other.write("t", &numbers(100..110));
+    let id = other.json("cluster describe")["cluster_id"].take();
+    await_text(&copy, "cluster health", id.as_str().unwrap());
+    assert_eq!((copy.ok("topic list").as_str(), read(&copy, "t")), ("t\n", numbers(0..5)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_source_that_has_replaced_copied_records_stops_the_copy() {
+    let (mut source, copy) = start();
+    source.dev.stop();
+    let saved = source.dev.data_dir().with_extension("saved");
+    copy_folder(source.dev.data_dir(), &saved);
+    source.dev.restart();
+    source.write("t", "lost\n");
+    await_copy(&source, &copy, "t");
+
+    // The restored source uses the same leader epoch for other records.
+    copy.ok("mirror pause m");
+    source.dev.stop();
+    copy_folder(&saved, source.dev.data_dir());
+    source.dev.restart();
+    source.write("t", "other\n");
+    source.write("t", "more\n");
+    copy.ok("mirror resume m");
+    await_text(&copy, "cluster health", "topic t is not copied");
+    assert_eq!(first_topic(&copy)["state"], "failed");
+    assert_eq!(read(&copy, "t"), numbers(0..5) + "lost\n");
+    copy.command("mirror promote m").run().refused(&["its copy has failed"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn records_that_the_source_has_deleted_before_their_copy_are_named() {
+    let (source, copy) = start();
+    copy.ok("mirror pause m");
+    source.write("t", &numbers(5..20));
+    source.ok("topic trim t --offset 12");
+    copy.ok("mirror resume m");
+    await_text(&copy, "cluster health", "the offsets 5 to 11 of t-0");
+    await_copy(&source, &copy, "t");
+    copy.ok("mirror alter m --clear-warnings");
+    await_text(&copy, "cluster health", "healthy\n");
+}

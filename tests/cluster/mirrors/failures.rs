@@ -1,0 +1,71 @@
+//! Mirrors while servers fail.
+
+use super::{Site, await_copy, await_text, first_topic, numbers, read, start_cluster};
+use crate::harness::{Commands, copy_folder, eventually};
+
+#[test]
+#[ignore = "slow"]
+fn m14_a_copy_has_no_gap_after_its_leaders_were_killed() {
+    let source = Site::with_topic(&[]);
+    let mut copy = start_cluster();
+    copy.ok(&format!("mirror create m --from {}", source.kafka));
+    await_copy(&source, &copy, "t");
+    for round in 0..2 {
+        let leader = copy.await_in_sync("t")[0].leader;
+        std::thread::scope(|threads| {
+            threads.spawn(|| source.write("t", &numbers(round * 20_000..round * 20_000 + 20_000)));
+            copy.broker(leader).kill();
+        });
+        copy.await_topic("t", "another replica leads", |partitions| {
+            ![leader, -1].contains(&partitions[0].leader)
+        });
+        copy.broker(leader).start();
+    }
+    copy.ok("mirror promote m");
+    copy.write("t", "40000\n");
+    assert_eq!(read(&copy, "t"), numbers(0..40_001));
+    let partitions = copy.await_in_sync("t");
+    copy.check_replicas("t", &partitions, |_| 40_001);
+}
+
+#[test]
+#[ignore = "slow"]
+fn m16_m18_a_frozen_source_is_reported_and_delays_neither_a_stop_nor_a_failover() {
+    let source = Site::with_topic(&[]);
+    source.write("t", "0\n");
+    let mut copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    source.dev.freeze();
+    await_text(&copy, "cluster health", "mirror m");
+    assert!(first_topic(&copy)["lag_ms"].as_i64().unwrap() > 1_000);
+    copy.dev.stop();
+    copy.dev.restart();
+    copy.ok("mirror promote m --force");
+    copy.write("t", "1\n");
+    assert_eq!(read(&copy, "t"), numbers(0..2));
+}
+
+#[test]
+#[ignore = "slow"]
+fn restored_controllers_pause_a_mirror_whose_promotion_they_have_lost() {
+    let mut source = Site::with_topic(&[]);
+    source.write("t", "0\n");
+    let mut copy = start_cluster();
+    copy.ok(&format!("mirror create m --from {}", source.kafka));
+    await_copy(&source, &copy, "t");
+    let (folder, saved) = (copy.controller_dir(1), copy.controller_dir(1).with_extension("saved"));
+    copy.controller(1).stop();
+    copy_folder(&folder, &saved);
+    copy.controller(1).start();
+    source.dev.kill();
+    eventually("it is promoted", || (copy.command("mirror promote m --force").run().code == 0).then_some(()));
+    copy.write("t", "1\n");
+
+    copy.controller(1).stop();
+    copy_folder(&saved, &folder);
+    copy.controller(1).start();
+    await_text(&copy, "mirror describe m", "the controllers were restored");
+    copy.ok("mirror promote m --force");
+    copy.write("t", "2\n");
+    assert_eq!(read(&copy, "t"), numbers(0..3));
+}

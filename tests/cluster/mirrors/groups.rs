@@ -1,0 +1,77 @@
+//! Group offsets follow, and are never ahead of the records.
+
+use super::{Site, await_committed, await_copy, await_text, commit, committed, numbers};
+use crate::harness::{Api, Commands, Transactional, eventually};
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn m10_an_offset_waits_for_the_records_that_were_written_before_it() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create output --partitions 1");
+    source.write("t", &numbers(0..10));
+    commit(&source, "g", 2);
+    let copy = source.mirrored();
+    await_committed(&copy, "g", 2);
+
+    let mut producer = Transactional::open(&Api::connect(&source.dev).await, "pipeline").await;
+    producer.write("output", 0, &["undecided"]).await.unwrap();
+    commit(&source, "g", 9);
+    eventually("several rounds have passed", || {
+        (copy.json("mirror describe m")["offsets_age_ms"].as_i64() > Some(3_000)).then_some(())
+    });
+    assert_eq!(committed(&copy, "g"), Some(2));
+    producer.commit().await.unwrap();
+    await_committed(&copy, "g", 9);
+}
+
+#[test]
+#[ignore = "slow"]
+fn m11_a_group_that_has_moved_keeps_its_own_commits() {
+    let source = Site::with_topic(&[]);
+    source.write("t", &numbers(0..10));
+    commit(&source, "moved", 2);
+    let mut copy = source.mirrored();
+    await_committed(&copy, "moved", 2);
+    assert_eq!(copy.ok("consume t --group moved -n 5"), numbers(2..7));
+    copy.dev.kill();
+    copy.dev.restart();
+    commit(&source, "moved", 3);
+    commit(&source, "other", 8);
+    await_committed(&copy, "other", 8);
+    commit(&source, "other", 1);
+    await_committed(&copy, "other", 1);
+    copy.ok("mirror promote m");
+    assert_eq!(copy.ok("consume t --group moved --until-end"), numbers(7..10));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_queue_continues_at_its_first_unsettled_record() {
+    let source = Site::with_topic(&[]);
+    source.write("t", "done\n");
+    source.ok("queue configure q --topic t");
+    assert_eq!(source.ok("queue work q t --until-end"), "done\n");
+    source.write("t", "waiting\n");
+    source.write("t --delay 1h", "delayed\n");
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    await_text(&copy, "queue list", "q");
+    assert!(copy.ok("mirror promote m").contains("waiting delayed records"));
+    assert_eq!(copy.ok("queue work q t --until-end"), "waiting\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn m11_a_queue_whose_workers_have_moved_runs_no_job_again() {
+    let source = Site::with_topic(&[]);
+    source.ok("queue configure q --topic t");
+    source.write("t", "first\n");
+    assert_eq!(source.ok("queue work q t --until-end"), "first\n");
+    source.write("t", "second\n");
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    await_text(&copy, "queue list", "q");
+    assert_eq!(copy.ok("queue work q t --until-end"), "second\n");
+    copy.ok("mirror promote m");
+    assert_eq!(copy.ok("queue work q t --until-end"), "");
+}

@@ -1,0 +1,85 @@
+//! A mirror follows topics, partitions, settings and schemas.
+
+use super::{Site, await_copy, await_text, first_topic, numbers, read};
+use crate::harness::{Commands, eventually};
+
+#[test]
+#[ignore = "slow"]
+fn new_topics_partitions_and_settings_follow_but_a_deletion_does_not() {
+    let (source, copy) = (Site::start(), Site::start());
+    copy.ok("topic create eu.own --partitions 1");
+    copy.ok(&format!("mirror create m --from {} --topic eu.* --exclude *.tmp", source.kafka));
+    source.ok("topic create eu.orders eu.tmp eu.own us.orders --partitions 1 -c retention.ms=5d");
+    source.write("eu.orders", &numbers(0..3));
+    await_copy(&source, &copy, "eu.orders");
+    assert_eq!(copy.ok("topic list"), "eu.orders\neu.own\n");
+    await_text(
+        &copy,
+        "mirror describe m",
+        "topic eu.own: it is not copied, because a topic with its name exists",
+    );
+    for line in ["mirror promote m --dry-run", "mirror promote m"] {
+        copy.command(line).run().refused(&["topic eu.own"]);
+    }
+
+    source.ok("topic alter eu.orders --partitions 3");
+    source.ok("topic alter eu.orders -c max.message.bytes=50000 --delete-config retention.ms");
+    source.write("eu.orders -p 2", "third\n");
+    await_copy(&source, &copy, "eu.orders");
+    let configs = |site: &Site| site.json("topic describe eu.orders")[0]["configs"].take();
+    eventually("the settings are equal", || (configs(&source) == configs(&copy)).then_some(()));
+
+    source.ok("topic delete eu.orders");
+    await_text(&copy, "cluster health", "the source has deleted the topic");
+    assert_eq!(read(&copy, "eu.orders").lines().count(), 4);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_paused_mirror_copies_nothing_and_a_throttled_one_copies_all() {
+    let source = Site::with_topic(&[]);
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    copy.ok("mirror pause m");
+    copy.ok(&format!("mirror create m --from {} --group other --or-alter", source.kafka));
+    assert_eq!(first_topic(&copy)["state"], "paused");
+    source.write("t --compression none", &numbers(0..2_000));
+    copy.command("mirror promote m").run().refused(&["paused"]);
+    copy.ok("mirror alter m --throttle 10KiB");
+    assert_eq!(read(&copy, "t"), "");
+    copy.ok("mirror resume m");
+    await_copy(&source, &copy, "t");
+}
+
+#[test]
+#[ignore = "slow"]
+fn m17_schemas_keep_their_ids_and_their_deletions() {
+    let source = Site::with_topic(&[]);
+    let register = |site: &Site, subject: &str, schema: &str| {
+        let output =
+            site.command(&format!("schema register {subject} - --format avro -o json")).input(schema).run();
+        serde_json::from_slice::<serde_json::Value>(&output.ok().stdout).unwrap()["id"].as_i64().unwrap()
+    };
+    register(&source, "deleted", r#""int""#);
+    let id = register(&source, "t-value", r#""string""#);
+    source.write("t --encode", "\"text\"\n");
+    let copy = source.mirrored();
+    await_text(&copy, "schema list", "deleted");
+    source.ok("schema delete deleted");
+    copy.ok("mirror promote m");
+    assert!(!copy.ok("schema list").contains("deleted"));
+    assert_eq!(read(&copy, "t --decode"), "\"text\"\n");
+    assert!(register(&copy, "new", r#""long""#) > id);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_mirror_that_cannot_work_is_not_created() {
+    let site = Site::start();
+    let create = |from: &str| site.command(&format!("mirror create m --from {from}")).run();
+    create(&site.kafka).refused(&["cannot mirror itself"]);
+    let closed = format!("127.0.0.1:{}", crate::harness::free_ports(1)[0]);
+    create(&closed).refused(&[&closed]);
+    create(&site.dev.addr().to_string()).refused(&["Kafka's protocol"]);
+    assert_eq!(site.ok("mirror list"), "no mirrors\n");
+}
