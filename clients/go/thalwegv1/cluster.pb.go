@@ -100,6 +100,8 @@ const (
 	ProblemKind_PROBLEM_KIND_HELD_RETENTION ProblemKind = 9
 	// The newest complete restore point is too old, or a restore cannot continue.
 	ProblemKind_PROBLEM_KIND_BACKUP ProblemKind = 10
+	// A mirror cannot copy something, or its copy lacks something.
+	ProblemKind_PROBLEM_KIND_MIRROR ProblemKind = 11
 )
 
 // Enum value maps for ProblemKind.
@@ -116,6 +118,7 @@ var (
 		8:  "PROBLEM_KIND_OBJECT_STORE",
 		9:  "PROBLEM_KIND_HELD_RETENTION",
 		10: "PROBLEM_KIND_BACKUP",
+		11: "PROBLEM_KIND_MIRROR",
 	}
 	ProblemKind_value = map[string]int32{
 		"PROBLEM_KIND_UNSPECIFIED":       0,
@@ -129,6 +132,7 @@ var (
 		"PROBLEM_KIND_OBJECT_STORE":      8,
 		"PROBLEM_KIND_HELD_RETENTION":    9,
 		"PROBLEM_KIND_BACKUP":            10,
+		"PROBLEM_KIND_MIRROR":            11,
 	}
 )
 
@@ -1894,7 +1898,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x0eDurabilityRisk\x12\x1f\n" +
 	"\x1bDURABILITY_RISK_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eDURABILITY_RISK_SINGLE_REPLICA\x10\x01\x12-\n" +
-	")DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xe2\x02\n" +
+	")DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS\x10\x02*\xfb\x02\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n" +
@@ -1907,7 +1911,8 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x19PROBLEM_KIND_OBJECT_STORE\x10\b\x12\x1f\n" +
 	"\x1bPROBLEM_KIND_HELD_RETENTION\x10\t\x12\x17\n" +
 	"\x13PROBLEM_KIND_BACKUP\x10\n" +
-	"2\xba\x03\n" +
+	"\x12\x17\n" +
+	"\x13PROBLEM_KIND_MIRROR\x10\v2\xba\x03\n" +
 	"\x0eClusterService\x12Z\n" +
 	"\x0fDescribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n" +
 	"\x0eDescribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n" +

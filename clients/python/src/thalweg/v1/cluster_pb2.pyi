@@ -28,6 +28,7 @@ class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_KIND_OBJECT_STORE: _ClassVar[ProblemKind]
     PROBLEM_KIND_HELD_RETENTION: _ClassVar[ProblemKind]
     PROBLEM_KIND_BACKUP: _ClassVar[ProblemKind]
+    PROBLEM_KIND_MIRROR: _ClassVar[ProblemKind]
 DURABILITY_RISK_UNSPECIFIED: DurabilityRisk
 DURABILITY_RISK_SINGLE_REPLICA: DurabilityRisk
 DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS: DurabilityRisk
@@ -42,6 +43,7 @@ PROBLEM_KIND_UNKNOWN_OUTCOME: ProblemKind
 PROBLEM_KIND_OBJECT_STORE: ProblemKind
 PROBLEM_KIND_HELD_RETENTION: ProblemKind
 PROBLEM_KIND_BACKUP: ProblemKind
+PROBLEM_KIND_MIRROR: ProblemKind
 
 class DescribeClusterRequest(_message.Message):
     __slots__ = ()
