@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import type { DescribeCallerResponse } from "../gen/access_pb.js";
 import { LOGIN_NEEDED, toFailure } from "./api.js";
 import { useLoad } from "./load.js";
-import { Caller } from "./rights.js";
+import { Caller, useIsSuperUser } from "./rights.js";
 import { href, type Route, useRoute } from "./route.js";
 import { describeCaller, logOut, storage, whyEnded } from "./session.js";
 import { Icon, type IconName } from "./ui/icon.js";
@@ -15,6 +15,7 @@ import { Brokers } from "./views/brokers.js";
 import { Group } from "./views/group.js";
 import { Groups } from "./views/groups.js";
 import { Login } from "./views/login.js";
+import { Mirrors } from "./views/mirrors.js";
 import { Overview } from "./views/overview.js";
 import { Queue } from "./views/queue.js";
 import { Queues } from "./views/queues.js";
@@ -32,6 +33,7 @@ const SECTIONS: [title: string, path: string, icon: IconName][] = [
   ["Schemas", "schemas", "schemas"],
   ["Brokers", "brokers", "brokers"],
   ["Transactions", "transactions", "transactions"],
+  ["Mirrors", "mirrors", "mirrors"],
   ["Access", "access", "access"],
 ];
 const THEME_KEY = "thalweg-theme";
@@ -53,6 +55,8 @@ function View({ path: [section = "", name], params }: Route): JSX.Element {
       return <Brokers />;
     case "transactions":
       return <Transactions />;
+    case "mirrors":
+      return <Mirrors name={name} />;
     case "access":
       return <Access params={params} />;
     default:
@@ -80,13 +84,15 @@ function Sidebar({ section, caller }: { section: string; caller?: DescribeCaller
       () => location.reload(),
       (error) => toast(toFailure(error).message),
     );
+  const isSuperUser = useIsSuperUser();
+  const sections = SECTIONS.filter(([, path]) => isSuperUser || path !== "mirrors");
   return (
     <header class="sidebar">
       <a class="brand" href={href([])}>
         <img src="icon.svg" alt="" width="26" height="26" /> Thalweg
       </a>
       <nav aria-label="Main">
-        {SECTIONS.map(([title, path, icon]) => (
+        {sections.map(([title, path, icon]) => (
           <a key={path} class="section" href={href([path])} aria-current={path === section ? "page" : undefined}>
             <Icon name={icon} /> {title}
           </a>

@@ -12,7 +12,7 @@ export const LATE_UPLOAD_MS = 900_000;
 
 /** One entry of the list. */
 export interface Concern extends Finding {
-  /** The affected queue, group or topics, each with a link to the view that has the details. */
+  /** The affected queue, group, mirror or topics, each with a link to the view that has the details. */
   places: { name: string; link: string }[];
   /** The kind of the places, such as "Queue". */
   kind: string;
@@ -31,8 +31,13 @@ export interface Survey extends Checked {
   isComplete: boolean;
 }
 
-/** A finding about one queue, group or topic. */
-export function concern(kind: "Queue" | "Group" | "Topic", name: string, finding: Finding, tab?: string): Concern {
+/** A finding about one queue, group, topic or mirror. */
+export function concern(
+  kind: "Queue" | "Group" | "Topic" | "Mirror",
+  name: string,
+  finding: Finding,
+  tab?: string,
+): Concern {
   const link = href([`${kind.toLowerCase()}s`, name], { tab });
   return { ...finding, kind, places: [{ name, link }] };
 }

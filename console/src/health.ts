@@ -1,6 +1,6 @@
 /** The state of the cluster in one sentence. */
-import type { DescribeClusterResponse } from "../gen/cluster_pb.js";
-import { plural } from "./format.js";
+import { type DescribeClusterResponse, ProblemKind } from "../gen/cluster_pb.js";
+import { fullSentence, plural } from "./format.js";
 
 /** How good something is. It chooses a colour and an icon. */
 export type Tone = "good" | "warning" | "bad" | "neutral";
@@ -18,7 +18,7 @@ function subject(kind: string, members: { id: number | bigint }[]): string {
   return members.length === 1 ? `${kind} ${ids} is` : `${kind}s ${ids} are`;
 }
 
-/** The most urgent finding about the servers and partitions. `undefined` if they have no problem. */
+/** The most urgent finding about the servers, partitions and mirrors. `undefined` if they have no problem. */
 export function assess(cluster: DescribeClusterResponse): Finding | undefined {
   const down = cluster.brokers.filter((broker) => broker.fenced);
   const downAnd = (effect: string): string =>
@@ -34,8 +34,9 @@ export function assess(cluster: DescribeClusterResponse): Finding | undefined {
     const state = downAnd(`${plural(offline, "partition is", "partitions are")} offline.`);
     return { tone: "bad", state, next: "Start the brokers that hold them. Until then nobody can write or read there." };
   }
-  if (problems[0]) {
-    const { brokerId, message, remedy } = problems[0];
+  const ofBroker = problems.find((problem) => problem.kind !== ProblemKind.MIRROR);
+  if (ofBroker) {
+    const { brokerId, message, remedy } = ofBroker;
     return {
       tone: "bad",
       state: `Broker ${brokerId}: ${message}`,
@@ -65,5 +66,7 @@ export function assess(cluster: DescribeClusterResponse): Finding | undefined {
     const state = `Groups need ${plural(groupsWait.neededBrokers, "broker")}, and there are fewer.`;
     return { tone: "warning", state, next: "Start more brokers." };
   }
-  return undefined;
+  // Last, because a mirror's warning stays until it is cleared, and must not hide a stopped server.
+  const ofMirror = problems.find((problem) => problem.kind === ProblemKind.MIRROR);
+  return ofMirror && { tone: "warning", state: fullSentence(ofMirror.message), next: ofMirror.remedy };
 }

@@ -59,10 +59,15 @@ export function describeRight({ operation, resourceType, resourceName }: Right):
   return `“${operationName(operation)}” on the ${resourceKind(resourceType)} ${resourceName}`.trim();
 }
 
+/** Whether the user may do everything. Without access control, every user may. */
+export function useIsSuperUser(): boolean {
+  const caller = useContext(Caller);
+  return !caller?.principal || caller.isSuperUser;
+}
+
 /** Whether the user has the right. `undefined` while that is not known. */
 export function useMay(right: Right): boolean | undefined {
-  const caller = useContext(Caller);
-  const mayAll = !caller?.principal || caller.isSuperUser;
+  const mayAll = useIsSuperUser();
   const checked = useLoad(
     JSON.stringify(right),
     async (call) => mayAll || (await access.checkAccess(right, call)).allowed,

@@ -1,5 +1,5 @@
 /**
- * Checks all queues, groups and topics that the user may see, while the overview is open.
+ * Checks all queues, groups, topics and mirrors that the user may see, while the overview is open.
  *
  * A check works in steps of a fixed size, and pauses after each. So a larger cluster makes a round longer, and does not
  * raise the rate of calls.
@@ -7,13 +7,15 @@
 import { useEffect, useState } from "preact/hooks";
 import { ErrorCode } from "../gen/common_pb.js";
 import { GroupKind } from "../gen/group_pb.js";
-import { admin, cluster, delays, groups, toFailure } from "./api.js";
+import { admin, cluster, delays, groups, mirrors, toFailure } from "./api.js";
 import { type Checked, concern, delayConcerns, gap, joinChecked, type Survey, uploadConcerns } from "./attention.js";
 import { plural } from "./format.js";
 import { explainLag, lacksLeader, mayHang } from "./lag.js";
 import { pause } from "./load.js";
+import { progressFindings } from "./mirror.js";
 import { observe, type Progress } from "./progress.js";
 import { expiredCount, loadQueue, queueFindings } from "./queue.js";
+import { useIsSuperUser } from "./rights.js";
 
 const QUEUES_PER_STEP = 10;
 const GROUPS_PER_STEP = 100;
@@ -143,6 +145,15 @@ async function* checkUploads(call: Call): AsyncGenerator<Checked> {
   } while (pageToken);
 }
 
+/** Makes the check of mirrors. It makes no call for a user whom the broker would refuse. */
+function mirrorCheck(isSuperUser: boolean): Check {
+  return async function* (call) {
+    const all = isSuperUser ? (await mirrors.describeMirrors({}, call)).mirrors : [];
+    const concerns = all.flatMap((one) => progressFindings(one).map((finding) => concern("Mirror", one.name, finding)));
+    yield { concerns, gaps: [] };
+  };
+}
+
 /** Repeats a check until the signal aborts. Each step replaces the result of the same step of the last round. */
 async function repeat(
   subject: string,
@@ -189,6 +200,7 @@ export function useSurvey(known: Checked): Survey {
     useCheck("Queues", queueCheck()),
     useCheck("Delayed records", checkDelays),
     useCheck("Uploads", checkUploads),
+    useCheck("Mirrors", mirrorCheck(useIsSuperUser())),
     // Last, because a cluster can have many abandoned groups.
     useCheck("Groups", groupCheck()),
   ];

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
+import { buildSync } from "esbuild";
 import { chromium } from "playwright-core";
 
 function cluster(name) {
@@ -52,6 +53,12 @@ export const browser = await launch();
 
 export const button = (place, name) => place.getByRole("button", { name, exact: true });
 export const link = (place, name) => place.getByRole("link", { name, exact: true });
+
+// Imports a TypeScript module of the console.
+export function load(file) {
+  const { outputFiles } = buildSync({ entryPoints: [file], bundle: true, format: "esm", write: false });
+  return import(`data:text/javascript,${encodeURIComponent(outputFiles[0].text)}`);
+}
 
 // Waits until the condition holds.
 export async function until(condition) {

@@ -63,6 +63,7 @@ test("an empty cluster says what to do in each view", () =>
       schemas: "There is no subject yet.",
       brokers: "Running",
       transactions: "No transaction is open.",
+      mirrors: "There is no mirror.",
       access: "You are not logged in",
       "topics/missing": "It may have been deleted.",
       nowhere: "The console has no such view.",

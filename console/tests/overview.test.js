@@ -2,15 +2,9 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { buildSync } from "esbuild";
-import { audit, browser, button, link, secured, sees, trio, until, visit } from "./browser.js";
+import { audit, browser, button, link, load, secured, sees, trio, until, visit } from "./browser.js";
 
 after(() => browser.close());
-
-function load(file) {
-  const { outputFiles } = buildSync({ entryPoints: [file], bundle: true, format: "esm", write: false });
-  return import(`data:text/javascript,${encodeURIComponent(outputFiles[0].text)}`);
-}
 
 const rules = await load("src/attention.ts");
 // The module of the API reads the page's address when it is loaded.
@@ -86,6 +80,7 @@ test("the overview says which check has failed, and recovers", () =>
       DescribeGroups: "Groups could not be checked.",
       DescribeDelays: "Delayed records could not be checked.",
       DescribeUsage: "Uploads could not be checked.",
+      DescribeMirrors: "Mirrors could not be checked.",
       DescribeCluster: "No luck",
     };
     for (const [method, text] of Object.entries(failures)) {

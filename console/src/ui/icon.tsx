@@ -10,6 +10,7 @@ const PATHS = {
   schemas: "M9 4C6 4 7 8 6.5 10S4 12 4 12s2 0 2.5 2S6 20 9 20M15 4c3 0 2 4 2.5 6s2.5 2 2.5 2-2 0-2.5 2 .5 6-2.5 6",
   brokers: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01",
   transactions: "M4 8h15l-4-4M20 16H5l4 4",
+  mirrors: "M9 9h11v11H9zM15 5V4H4v11h1",
   access: "M6 11h12v9H6zM8.5 11V8a3.5 3.5 0 0 1 7 0v3",
   good: "M12 21a9 9 0 1 0 0-18 9 9 0 0 0 0 18M8 12.5l3 3 5-6",
   warning: "M12 4 2.5 20h19zM12 10v4.5M12 17.3v.01",

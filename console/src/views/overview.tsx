@@ -1,6 +1,5 @@
 /** The state of the whole cluster. */
 import type { JSX } from "preact";
-import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import { BackupRestoreState, type BackupStatus } from "../../gen/backup_pb.js";
 import type { DescribeClusterResponse, Problem } from "../../gen/cluster_pb.js";
@@ -9,7 +8,8 @@ import { durabilityConcern, gap, type Sight, summarize } from "../attention.js";
 import { bytes, compact, count, duration } from "../format.js";
 import { assess, type Tone } from "../health.js";
 import { useLoad } from "../load.js";
-import { Caller, describeRight, onCluster, useMay } from "../rights.js";
+import { mirrorOfProblem } from "../mirror.js";
+import { describeRight, onCluster, useIsSuperUser, useMay } from "../rights.js";
 import { href } from "../route.js";
 import { TIMEOUT_MS, useSurvey } from "../survey.js";
 import { Chart } from "../ui/chart.js";
@@ -52,10 +52,17 @@ export function RateCharts({ rates }: { rates: Rates[] }): JSX.Element {
   );
 }
 
+/** What to do about a problem. A super user gets a link to the mirror that has it. */
+function Remedy({ of: problem }: { of: Problem }): JSX.Element {
+  const mirror = mirrorOfProblem(problem);
+  const remedy = <Name text={problem.remedy || "The cluster repairs this by itself."} />;
+  return useIsSuperUser() && mirror ? <a href={href(["mirrors", mirror])}>See the mirror {mirror}</a> : remedy;
+}
+
 const PROBLEM_COLUMNS: Column<Problem>[] = [
   ["Broker", (problem) => problem.brokerId],
   ["Problem", (problem) => <Name text={problem.message} />, "prose"],
-  ["What to do", (problem) => <Name text={problem.remedy || "The cluster repairs this by itself."} />, "prose"],
+  ["What to do", (problem) => <Remedy of={problem} />, "prose"],
 ];
 
 /** The number of topics with offline or under-replicated partitions that are listed. */
@@ -126,8 +133,7 @@ function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Rep
 }
 
 function useSight(mayDescribeCluster: boolean | undefined): Sight {
-  const caller = useContext(Caller);
-  if (!caller?.principal || caller.isSuperUser) return "everything";
+  if (useIsSuperUser()) return "everything";
   return mayDescribeCluster ? "cluster" : "resources";
 }
 

@@ -6,16 +6,18 @@ import type { Topic as Described } from "../../gen/admin_pb.js";
 import { admin } from "../api.js";
 import { count } from "../format.js";
 import { useLoad } from "../load.js";
+import { readOnlyFinding } from "../mirror.js";
 import { onTopic } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { subjectHref, useTypedParts } from "../schema.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
-import { Loaded, Page, Stats, Tabs, Warnings } from "../ui/parts.js";
+import { Banner, Loaded, Page, Stats, Tabs, Warnings } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
 import { DelayedList, DelayStats, useDelays } from "./delayed.js";
 import { Rate, Size, StoreStats, UsageGaps } from "./figures.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
+import { useMirrorsByTopic } from "./mirrors.js";
 import { RateCharts } from "./overview.js";
 import { Partitions } from "./partitions.js";
 import { QueueList } from "./queues.js";
@@ -90,6 +92,8 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
   const usage = useTopicUsage(described.value ? [name] : []).value;
   const figures = usage?.figures.get(name);
   const typedParts = useTypedParts(name);
+  const mirror = useMirrorsByTopic().get(name);
+  const readOnly = described.value && readOnlyFinding(described.value, mirror);
   const tab = params.tab ?? "messages";
   const delays = useDelays(name);
   const delayStats = <DelayStats of={delays.value?.[0]} />;
@@ -108,7 +112,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
           {part === "key" ? "Key" : "Value"} schema
         </a>
       ))}
-      <WriteRecord topic={described.value} />
+      {!readOnly && <WriteRecord topic={described.value} />}
       <Action
         label="Delete"
         subject="topic"
@@ -133,6 +137,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
         {(topic) =>
           topic && (
             <>
+              {readOnly && <Banner {...readOnly} />}
               <Warnings of={topic.warnings} />
               <UsageGaps report={usage} />
               <Stats

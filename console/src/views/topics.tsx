@@ -15,6 +15,7 @@ import { type Column, Pages, Search, Table } from "../ui/table.js";
 import { useTopicUsage } from "../usage.js";
 import { DelayedTopics } from "./delayed.js";
 import { Rate, Size, UsageGaps } from "./figures.js";
+import { useMirrorsByTopic } from "./mirrors.js";
 import { settingText, settingValue } from "./settings.js";
 
 const PAGE_SIZE = 50;
@@ -111,6 +112,7 @@ export function CreateTopic(): JSX.Element {
 
 function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
   const usage = useTopicUsage(topics.map((topic) => topic.name)).value;
+  const mirrors = useMirrorsByTopic();
   const size = (of: "offsets" | "totalBytes") => (topic: TopicListing) => (
     <Size figures={usage?.figures.get(topic.name)} of={of} partitions={topic.partitionCount} />
   );
@@ -123,6 +125,7 @@ function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
         {topic.name}
       </a>{" "}
       {topic.internal && <Badge tone="neutral">Internal</Badge>}
+      {mirrors.has(topic.name) && <Badge tone="neutral">Read-only mirror</Badge>}
     </>
   );
   const columns: Column<TopicListing>[] = [
