@@ -585,6 +585,35 @@ restore:
   # -- Additional annotations of the pod.
   podAnnotations: {}
 
+# -- Mirrors that copy a Kafka or Thalweg cluster into this one. For each, a Job creates the mirror or gives it
+# these values. The Job runs again when its pod changes. It neither resumes a paused mirror nor changes a
+# promoted one. It runs on the same nodes as the controllers. Removing an entry does not delete the mirror.
+mirrors: []
+#  - name: old                     # Required.
+#    from: ["kafka:9093"]          # Required. The source's brokers, on their port for Kafka's protocol.
+#    tls:
+#      enabled: true
+#      caSecret: kafka-ca          # A Secret with ca.crt. Default: the public CAs.
+#      certificateSecret: client   # A Secret with tls.crt and tls.key, for mTLS.
+#    sasl:
+#      mechanism: SCRAM-SHA-512    # Or SCRAM-SHA-256, or PLAIN.
+#      user: mirror
+#      passwordSecret: kafka-login
+#      passwordKey: password       # The key in that Secret.
+#    topics: ["*"]                 # Patterns of the topics. * stands for any text.
+#    exclude: []                   # Patterns of the topics to leave out.
+#    groups: ["*"]                 # Patterns of the groups and queues whose offsets are copied.
+#    schemas: true                 # Whether to copy the schemas.
+#    schemasTopic: _schemas        # The topic of the source's registry. Default: __schemas, or else _schemas.
+#    acls: false                   # Whether to copy the ACLs.
+#    throttle: 20MiB               # The most that each broker fetches in a second. Default: no limit.
+#    replicationFactor: 3          # Of new topics. Default: the cluster's default-replication-factor.
+#    topicConfig: {}               # Topic settings that replace the source's. Put the values in quotes.
+#    egress: []                    # NetworkPolicyEgressRules that let the brokers reach all brokers of the
+#                                  # source. Only used with networkPolicy.egress.restricted.
+#    podLabels: {}                 # Additional labels of the Job's pod.
+#    podAnnotations: {}            # Additional annotations of the Job's pod.
+
 # -- Security context of the pods. It meets the "restricted" Pod Security Standard.
 podSecurityContext:
   runAsNonRoot: true

@@ -145,6 +145,26 @@
 {{- $wrong = append $wrong "restore.point is a number that Helm rounds: put it in quotes" -}}
 {{- end -}}
 {{- end -}}
+{{- if and .Values.mirrors $restore.enabled -}}
+{{- $wrong = append $wrong "restore.enabled needs a cluster without topics, and mirrors would create some: add the mirrors when you turn off restore.enabled" -}}
+{{- end -}}
+{{- $mirrorNames := list -}}
+{{- range .Values.mirrors -}}
+{{- if has .name $mirrorNames -}}
+{{- $wrong = append $wrong (printf "mirrors has the name %s twice: rename one" .name) -}}
+{{- end -}}
+{{- $mirrorNames = append $mirrorNames .name -}}
+{{- $sourceTls := .tls | default dict -}}
+{{- if and (or $sourceTls.caSecret $sourceTls.certificateSecret) (not $sourceTls.enabled) -}}
+{{- $wrong = append $wrong (printf "the mirror %s has a Secret for TLS, but no TLS: set its tls.enabled" .name) -}}
+{{- end -}}
+{{- if gt (int .replicationFactor) (int $v.broker.replicas) -}}
+{{- $wrong = append $wrong (printf "the mirror %s has more replicas than there are brokers: lower its replicationFactor, or raise broker.replicas" .name) -}}
+{{- end -}}
+{{- if and $v.networkPolicy.egress.restricted (not (or .egress $v.networkPolicy.egress.extra)) -}}
+{{- $wrong = append $wrong (printf "the brokers cannot reach the source of the mirror %s: allow all brokers of the source in its egress" .name) -}}
+{{- end -}}
+{{- end -}}
 {{- $account := .Values.broker.serviceAccount | default dict -}}
 {{- if and $account.annotations (not $account.create) -}}
 {{- $wrong = append $wrong "broker.serviceAccount.annotations needs broker.serviceAccount.create" -}}

@@ -99,6 +99,11 @@ spec:
     {{- with ($.Values.broker.objectStore | default dict).egress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
+    {{- range $mirror := $.Values.mirrors }}
+    {{- with $mirror.egress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    {{- end }}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -1,0 +1,2 @@
+# says: missing property 'from'
+mirrors: [{name: old}]
