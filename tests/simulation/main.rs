@@ -12,7 +12,8 @@
 //! `THALWEG_SIM_FAULTS=flipped-bit,old-copy` enables exactly these kinds of [`kinds::FaultKind`], except in
 //! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every
 //! second. With `THALWEG_SIM_TIER=1` every seed has an object store, with `THALWEG_SIM_QUEUES=1` queues, and with
-//! `THALWEG_SIM_BACKUPS=1` restore points.
+//! `THALWEG_SIM_BACKUPS=1` restore points. With `THALWEG_SIM_MIRROR=1` every seed runs two clusters with a
+//! mirror instead (`mirror_run.rs`).
 
 // `determinism.rs` replaces functions of the C library with Linux system calls.
 #![cfg(target_os = "linux")]
@@ -26,6 +27,7 @@ mod determinism;
 mod dice;
 mod drill;
 mod kinds;
+mod mirror_run;
 mod nemesis;
 mod net;
 mod plan;
@@ -36,7 +38,7 @@ mod trace;
 mod workload;
 
 use kinds::FaultKind;
-use plan::{Outcome, Plan, Profile};
+use plan::{Outcome, Plan, Profile, Takeover};
 use std::env;
 use std::time::{Duration, Instant};
 use tracing::level_filters::LevelFilter;
@@ -47,6 +49,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds of the fixed set, which has at least two simulated hours and 600 faults.
 const SET: std::ops::RangeInclusive<u64> = 1..=24;
+/// The environment variable that gives every seed two clusters and a mirror.
+const MIRROR: &str = "THALWEG_SIM_MIRROR";
 
 /// Runs one plan: the plan of a parent process, the seed in `THALWEG_SIM_SEED` (with faults for
 /// `THALWEG_SIM_SECONDS`), or a short default.
@@ -92,7 +96,7 @@ fn plan_of_set(seed: u64) -> Plan {
     let named = named.map(|names| FaultKind::list(&names).expect("names from kinds.rs, or none"));
     let plan = Plan::of_set(seed, named.unwrap_or_else(|| FaultKind::ALL.to_vec()));
     let is_set = |name| env::var_os(name).is_some();
-    Plan {
+    let plan = Plan {
         transactions: plan.transactions || is_set("THALWEG_SIM_TRANSACTIONS"),
         queues: plan.queues || is_set("THALWEG_SIM_QUEUES"),
         schemas: plan.schemas || is_set("THALWEG_SIM_SCHEMAS"),
@@ -100,7 +104,8 @@ fn plan_of_set(seed: u64) -> Plan {
         tier: plan.tier || is_set("THALWEG_SIM_TIER"),
         backups: plan.backups || is_set("THALWEG_SIM_BACKUPS"),
         ..plan
-    }
+    };
+    if is_set(MIRROR) { plan.with_mirror() } else { plan }
 }
 
 /// Runs these seeds with a shorter phase of faults than usual. None may show an anomaly.
@@ -180,6 +185,31 @@ fn failing_coordinators_show_no_anomaly() {
     run_profile(Profile::Coordinators, 9);
 }
 
+/// Runs two clusters with a seed that has this takeover.
+fn run_mirror(takeover: Takeover, seed: u64) {
+    let plan = Plan { faults_for: Duration::from_secs(40), ..plan_of_set(seed).with_mirror() };
+    assert_eq!(plan.mirror, Some(takeover));
+    let outcome = child::run(&plan);
+    describe(&plan, &outcome);
+    assert_eq!(
+        outcome.anomalies, [""; 0],
+        "repeat with `{MIRROR}=1 THALWEG_SIM_SECONDS=40 just replay {seed}`"
+    );
+    assert!(outcome.faults > 0 && outcome.transactions > 0 && outcome.commits > 0, "{outcome:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_planned_promotion_of_a_mirror_shows_no_anomaly() {
+    run_mirror(Takeover::Planned, 2);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failover_and_a_failback_show_no_anomaly() {
+    run_mirror(Takeover::Forced, 3);
+}
+
 /// The same seed must give the same run, including every network segment and log line.
 #[test]
 #[ignore = "long: needs a release build"]
@@ -252,6 +282,10 @@ fn no_seed_shows_an_anomaly() {
     assert_eq!(broken, [0; 0], "these seeds show anomalies");
     assert!(total.simulated >= Duration::from_secs(7_200) && total.faults >= 600, "the set is too small");
     assert!(total.transactions > 0, "no transaction was committed");
+    if env::var_os(MIRROR).is_some() {
+        // These runs have none of the workloads below.
+        return;
+    }
     assert!(total.deliveries > 0, "no queue has delivered a record");
     assert!(total.schemas > 0, "no schema was registered");
     assert!(total.restores > 0, "no restore point was restored");

@@ -58,6 +58,15 @@ impl Profile {
     }
 }
 
+/// How a standby cluster takes over from the cluster that it mirrors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Takeover {
+    /// A planned promotion.
+    Planned,
+    /// A forced failover while the clusters are disconnected, and then a failback.
+    Forced,
+}
+
 /// The plan of one run. Equal plans give identical runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
@@ -89,6 +98,8 @@ pub struct Plan {
     pub tier: bool,
     /// Whether there are coordinators and restore points. Some points are restored after the run.
     pub backups: bool,
+    /// Set if the run has two clusters and a mirror. See [`Plan::with_mirror`].
+    pub mirror: Option<Takeover>,
     /// Name of the planted bug, if any.
     pub planted: Option<String>,
     /// Whether the safeguards that hide some planted bugs are disabled.
@@ -118,6 +129,7 @@ impl Plan {
             kafka: false,
             tier: false,
             backups: false,
+            mirror: None,
             planted: None,
             safeguards_disabled: false,
             trace_network: false,
@@ -159,6 +171,24 @@ impl Plan {
         }
     }
 
+    /// Returns this plan with two clusters and a mirror, and with the workload for these. The seed selects the
+    /// takeover. Controllers are never restored, because a restored topic no longer belongs to its mirror.
+    pub fn with_mirror(self) -> Plan {
+        let is_planned = (self.seed + self.seed / 6).is_multiple_of(2);
+        Plan {
+            mirror: Some(if is_planned { Takeover::Planned } else { Takeover::Forced }),
+            profile: if self.profile == Profile::Restores { Profile::Mixed } else { self.profile },
+            transactions: true,
+            kafka: true,
+            groups: false,
+            queues: false,
+            schemas: false,
+            delays: false,
+            backups: false,
+            ..self
+        }
+    }
+
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
     /// topic has the name at each time, and a restore can bring a deleted topic back.
     pub fn recreates_topics(&self) -> bool {
@@ -179,7 +209,7 @@ impl Plan {
     pub fn side_topics(&self) -> Vec<Topic> {
         let unclean = self.kinds.contains(&FaultKind::UncleanElection).then_some(UNCLEAN);
         let passing = self.deletes_topics().then_some(PASSING);
-        unclean.into_iter().chain(passing).filter(|_| self.transactions).collect()
+        unclean.into_iter().chain(passing).filter(|_| self.transactions && self.mirror.is_none()).collect()
     }
 
     /// Encodes the plan as one line, for a child process.
@@ -199,6 +229,7 @@ impl Plan {
             kafka,
             tier,
             backups,
+            mirror,
             planted,
             safeguards_disabled,
             trace_network,
@@ -208,7 +239,7 @@ impl Plan {
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
             "queues": queues, "schemas": schemas, "delays": delays, "kafka": kafka, "tier": tier,
-            "backups": backups,
+            "backups": backups, "is_planned": mirror.map(|takeover| takeover == Takeover::Planned),
             "planted": planted, "safeguards_disabled": safeguards_disabled, "trace_network": trace_network,
         })
         .to_string()
@@ -236,6 +267,9 @@ impl Plan {
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
             backups: value["backups"].as_bool()?,
+            mirror: value["is_planned"]
+                .as_bool()
+                .map(|is_planned| if is_planned { Takeover::Planned } else { Takeover::Forced }),
             planted: value["planted"].as_str().map(str::to_owned),
             safeguards_disabled: value["safeguards_disabled"].as_bool()?,
             trace_network: value["trace_network"].as_bool()?,
@@ -344,6 +378,7 @@ mod tests {
         let plan = Plan {
             planted: Some("a bug".into()),
             safeguards_disabled: true,
+            mirror: Some(Takeover::Forced),
             kinds: FaultKind::ALL.to_vec(),
             ..Plan::new(u64::MAX)
         };

@@ -2,7 +2,7 @@
 
 use crate::checker::Kind;
 use crate::kinds::FaultKind;
-use crate::plan::{Plan, Profile};
+use crate::plan::{Plan, Profile, Takeover};
 use std::time::Duration;
 use thalweg_core::planted::Bug;
 
@@ -61,6 +61,9 @@ fn faults_of(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::RestoreTearsTransactions | Bug::PointOffsetsAhead | Bug::ExpiryDeletesNeededObjects => {
             (Profile::Mixed, &[])
         }
+        Bug::MirrorLeavesGap | Bug::MirrorOffsetsAhead | Bug::FencedSourceTakesWrites => {
+            (Profile::Mixed, &[])
+        }
         Bug::SweepAfterRestore => {
             (Profile::Restores, &[FaultKind::LostControllers, FaultKind::OldControllers])
         }
@@ -101,6 +104,7 @@ fn stored_seed(bug: Bug) -> Plan {
         | Bug::MoveBeforeGivenBack
         | Bug::DeliveryWithNewEpoch => without_safeguards(2),
         Bug::TopicKnownByName => with_safeguards(2),
+        Bug::MirrorLeavesGap | Bug::MirrorOffsetsAhead | Bug::FencedSourceTakesWrites => with_safeguards(1),
         _ => without_safeguards(1),
     }
 }
@@ -139,7 +143,7 @@ fn needs_delays(bug: Bug) -> bool {
     )
 }
 
-/// Returns the anomaly that a bug of queues, schemas, delays, conditions or backups must cause.
+/// Returns the anomaly that a bug of queues, schemas, delays, conditions, backups or mirrors must cause.
 fn own_anomaly(bug: Bug) -> Option<Kind> {
     match bug {
         Bug::QueueForgetsExpired | Bug::RetentionSkipsSilentQueue => Some(Kind::Undelivered),
@@ -156,7 +160,8 @@ fn own_anomaly(bug: Bug) -> Option<Kind> {
         Bug::ConditionIgnoresUncommitted => Some(Kind::TwoWinners),
         Bug::MessageIdsForgotten | Bug::DeletedIdsForgotten => Some(Kind::StoredRepeat),
         Bug::RestoreTearsTransactions => Some(Kind::TornTransaction),
-        Bug::PointOffsetsAhead => Some(Kind::OffsetAhead),
+        Bug::PointOffsetsAhead | Bug::MirrorOffsetsAhead => Some(Kind::OffsetAhead),
+        Bug::FencedSourceTakesWrites => Some(Kind::WriteAfterFence),
         Bug::ExpiryDeletesNeededObjects => Some(Kind::LostObject),
         _ => None,
     }
@@ -173,7 +178,7 @@ pub fn stored_plan(bug: Bug) -> Plan {
         Bug::RestoreTearsTransactions | Bug::PointOffsetsAhead | Bug::ExpiryDeletesNeededObjects
     );
     let queues = own_anomaly(bug).is_some() && !schemas && !delays && !backups;
-    Plan {
+    let plan = Plan {
         planted: Some(bug.name().to_owned()),
         profile,
         kinds: kinds.to_vec(),
@@ -186,6 +191,13 @@ pub fn stored_plan(bug: Bug) -> Plan {
         tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
         faults_for: BUG_SECONDS,
         ..stored_seed(bug)
+    };
+    match bug {
+        // A planned promotion would wait for ever for a source that takes writes, or for a batch that is left out.
+        Bug::MirrorLeavesGap | Bug::MirrorOffsetsAhead | Bug::FencedSourceTakesWrites => {
+            Plan { mirror: Some(Takeover::Forced), ..plan.with_mirror() }
+        }
+        _ => plan,
     }
 }
 

@@ -9,7 +9,7 @@ use crate::nemesis::Nemesis;
 use crate::plan::{Outcome, Plan, Profile};
 use crate::run_state::{Phase, RunState};
 use crate::trace::{self, Detail, Listener};
-use crate::{determinism, planted};
+use crate::{determinism, mirror_run, planted};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Mutex, PoisonError};
@@ -56,7 +56,10 @@ pub fn run(plan: &Plan, show: LevelFilter) -> Outcome {
         blocking::run_inline_on_this_thread();
         planted::plant(&plan);
         let listener = Listener::new(Detail { network: plan.trace_network, show });
-        tracing::subscriber::with_default(listener, || drive(&plan))
+        tracing::subscriber::with_default(listener, || match plan.mirror {
+            Some(takeover) => mirror_run::drive(&plan, takeover),
+            None => drive(&plan),
+        })
     };
     let thread = std::thread::Builder::new().name("simulation".to_owned()).stack_size(STACK_BYTES);
     let ended = thread.spawn(work).expect("the thread can be started").join();
@@ -138,20 +141,7 @@ fn drive(plan: &Plan) -> Outcome {
     if run_state.phase() == Phase::Done {
         let skipped = restores.iter().find_map(|restore| restore.check(&run_state.transactions.borrow()));
         anomalies.extend(skipped.as_ref().map(ToString::to_string));
-        let mut differences = cluster.differences();
-        let until = now + REPAIR_LIMIT;
-        while !differences.is_empty() && nemesis.has_damaged_files() && now < until {
-            let next = now + REPAIR_LOOK;
-            while now < next {
-                determinism::set_now(now);
-                if let Err(error) = cluster.step() {
-                    anomalies.push(format!("the simulation failed: {error}"));
-                }
-                now += crate::cluster::TICK;
-            }
-            differences = cluster.differences();
-        }
-        anomalies.extend(differences.iter().map(ToString::to_string));
+        anomalies.extend(compare_replicas(&mut cluster, &nemesis, &mut now));
         if plan.tier && cluster.offsets_only_in_store() == 0 {
             anomalies
                 .push("not-healed: no replica has deleted records that are in the object store".to_owned());
@@ -195,4 +185,24 @@ fn drive(plan: &Plan) -> Outcome {
         digest,
         events,
     }
+}
+
+/// Returns the differences between replicas. If files were damaged, it first gives the repair some time.
+pub fn compare_replicas(cluster: &mut Cluster, nemesis: &Nemesis, now: &mut Duration) -> Vec<String> {
+    let mut anomalies = Vec::new();
+    let mut differences = cluster.differences();
+    let until = *now + REPAIR_LIMIT;
+    while !differences.is_empty() && nemesis.has_damaged_files() && *now < until {
+        let next = *now + REPAIR_LOOK;
+        while *now < next {
+            determinism::set_now(*now);
+            if let Err(error) = cluster.step() {
+                anomalies.push(format!("the simulation failed: {error}"));
+            }
+            *now += crate::cluster::TICK;
+        }
+        differences = cluster.differences();
+    }
+    anomalies.extend(differences.iter().map(ToString::to_string));
+    anomalies
 }

@@ -181,6 +181,15 @@ impl RunState {
         }
     }
 
+    /// Creates the state for the clients of a second cluster. Their ids and values differ from those of the first.
+    pub fn of_second_cluster(dice: Dice) -> RunState {
+        RunState {
+            next_process: Cell::new(1_000_000),
+            next_value: Cell::new(1_000_000_000),
+            ..RunState::new(dice, Vec::new(), false)
+        }
+    }
+
     /// Runs a producer. The last read waits for it, and so sees all that it has written.
     pub async fn producing(self: Rc<Self>, producer: impl Future<Output = ()>) {
         self.working.set(self.working.get() + 1);

@@ -77,7 +77,14 @@ pub enum Kind {
     /// Two records have the same message id.
     StoredRepeat,
     /// After a restore, a committed offset or a finished job is ahead of the output that was written before it.
+    /// Or a mirror has copied an offset before the records below it.
     OffsetAhead,
+    /// A mirror topic and its source have different records.
+    CopyDiffers,
+    /// A source has acknowledged a record that was sent after its mirror had fenced it.
+    WriteAfterFence,
+    /// A forced failover has left an acknowledged record behind, and the mirror has no warning about it.
+    UnreportedLoss,
     /// After a restore, a record names a schema that the registry lacks.
     MissingSchema,
     /// The store lacks an object that one of its restore points needs.
@@ -131,6 +138,9 @@ impl Kind {
             Kind::TwoWinners => "two-winners",
             Kind::StoredRepeat => "stored-repeat",
             Kind::OffsetAhead => "offset-ahead",
+            Kind::CopyDiffers => "copy-differs",
+            Kind::WriteAfterFence => "write-after-fence",
+            Kind::UnreportedLoss => "unreported-loss",
             Kind::MissingSchema => "missing-schema",
             Kind::LostObject => "lost-object",
             Kind::ForbiddenRead => "forbidden-read",

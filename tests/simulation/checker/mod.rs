@@ -16,6 +16,9 @@ mod groups;
 mod history;
 mod lives;
 mod message_ids;
+#[cfg(test)]
+mod mirror_tests;
+mod mirrors;
 mod queues;
 mod redrives;
 mod restores;
@@ -36,6 +39,7 @@ pub use groups::{CommitId, Group, Hold, HoldId, OffsetRead};
 pub use history::{Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value, Watermark};
 pub use lives::{Life, Lives, Reading, send as new_send};
 pub use message_ids::MessageIds;
+pub use mirrors::{CopiedOffset, Mirror, SiteEvents, SourceCommit};
 pub use queues::{Delivered, Queued, Queues};
 pub use redrives::{JobRun, Redrives};
 pub use restores::Restore;

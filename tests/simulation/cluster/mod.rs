@@ -4,6 +4,8 @@ mod broker;
 mod compare;
 mod controller;
 mod coordinator;
+mod network;
+mod pair;
 mod restore;
 mod roster;
 mod store;
@@ -18,7 +20,8 @@ use crate::run_state::{Phase, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLE
 use crate::workload::{self, conditions::COUNTER, delays::LATER, message_ids::ONCE, read::View};
 use controller::ControllerNode;
 use coordinator::CoordinatorNode;
-use std::cell::RefCell;
+use network::Network;
+use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,25 +33,16 @@ use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_log::storage::SimStorage;
 use thalweg_raft::MemDisk;
 
-/// The simulated network and its hosts.
-pub type Sim = turmoil::Sim<'static>;
-
 /// One step of simulated time. Messages arrive between steps.
 pub const TICK: Duration = Duration::from_millis(5);
-/// Maximum latency of a message without a fault.
-pub const MAX_LATENCY: Duration = Duration::from_millis(25);
-/// Maximum number of segments in a connection before the sender must wait.
-const TCP_SEGMENTS: usize = 4096;
 /// Number of client machines. Each has a producer, a reader, and a client that reads high watermarks.
 const CLIENTS: usize = 3;
 /// Number of coordinators in runs with groups or transactions.
 const COORDINATORS: i32 = 2;
-/// Longer than any run.
-const FOR_EVER: Duration = Duration::from_secs(1 << 30);
 
-/// All machines of a run.
+/// All machines of one cluster, with those of its clients.
 pub struct Cluster {
-    sim: Sim,
+    network: Rc<RefCell<Network>>,
     roster: Roster,
     brokers: BTreeMap<String, BrokerNode>,
     /// The controllers, each with the last copy of its disk.
@@ -63,20 +57,55 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Adds all machines to the network and starts their processes.
+    /// Adds all machines to a new network and starts their processes.
     pub fn new(plan: &Plan, run_state: &Rc<RunState>, dice: &mut Dice) -> Cluster {
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(dice.next())
-            .epoch(std::time::SystemTime::now())
-            .simulation_duration(FOR_EVER)
-            .tick_duration(TICK)
-            .min_message_latency(Duration::ZERO)
-            .max_message_latency(MAX_LATENCY)
-            .tcp_capacity(TCP_SEGMENTS)
-            .enable_random_order()
-            .build();
+        let network = Rc::new(RefCell::new(Network::new(dice.next())));
+        let mut cluster = Cluster::of_servers(plan, &network, "", dice);
+        let (brokers, bootstrap) = (cluster.brokers.clone(), cluster.bootstrap.clone());
+        for index in 1..=CLIENTS {
+            let name = format!("client-{index}");
+            if plan.profile == Profile::Replaced {
+                cluster.network().sim.client(
+                    name,
+                    workload::replaced::write(Rc::clone(run_state), bootstrap.clone(), index - 1),
+                );
+                continue;
+            }
+            if plan.profile == Profile::CatchUp {
+                let nodes = brokers.values().cloned().collect();
+                cluster
+                    .network()
+                    .sim
+                    .client(name, workload::catch_up::run(Rc::clone(run_state), bootstrap.clone(), nodes));
+                break;
+            }
+            let work = Work {
+                run_state: Rc::clone(run_state),
+                bootstrap: bootstrap.clone(),
+                brokers: brokers.values().cloned().collect(),
+                groups: plan.groups,
+                transactions: plan.transactions,
+                queues: plan.queues,
+                schemas: plan.schemas,
+                delays: plan.delays,
+                backups: plan.backups,
+                recreated_topic: plan.recreates_topics(),
+                kafka: plan.kafka.then(|| cluster.kafka_addresses()),
+                restores: plan.profile == Profile::Restores,
+                index,
+            };
+            cluster.network().sim.client(name.as_str(), work.run());
+            cluster.roster.add(name, NodeKind::Client);
+        }
+        cluster
+    }
+
+    /// Starts the servers of a cluster, without clients. The names of their machines begin with `prefix`.
+    fn of_servers(plan: &Plan, network: &Rc<RefCell<Network>>, prefix: &str, dice: &mut Dice) -> Cluster {
+        let sim = &mut network.borrow_mut().sim;
         let mut roster = Roster::default();
-        let voters: Vec<String> = (1..=plan.controllers).map(|id| format!("controller-{id}")).collect();
+        let voters: Vec<String> =
+            (1..=plan.controllers).map(|id| format!("{prefix}controller-{id}")).collect();
         let endpoints: Vec<String> =
             voters.iter().map(|name| format!("{name}:{}", controller::PORT)).collect();
         let mut controllers = Vec::new();
@@ -90,7 +119,7 @@ impl Cluster {
         let (mut brokers, store) = (BTreeMap::new(), plan.tier.then(SimStore::default));
         let backup = Rc::new(RefCell::new(plan.backups.then(SimStore::default)));
         for id in 1..=plan.brokers {
-            let name = format!("broker-{id}");
+            let name = format!("{prefix}broker-{id}");
             let mut node =
                 BrokerNode::new(id as i32, name.clone(), endpoints.clone(), plan.kafka, dice.next());
             node.store.clone_from(&store);
@@ -113,57 +142,47 @@ impl Cluster {
             || plan.backups
             || plan.profile == Profile::CatchUp;
         for id in 1..=if has_coordinators { COORDINATORS } else { 0 } {
-            let name = format!("coordinator-{id}");
+            let name = format!("{prefix}coordinator-{id}");
             let node = CoordinatorNode::new(id, name.clone(), endpoints.clone());
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name, NodeKind::Coordinator);
         }
         let bootstrap: Vec<String> =
             brokers.keys().map(|name| format!("{name}:{}", broker::PUBLIC_PORT)).collect();
-        for index in 1..=CLIENTS {
-            let name = format!("client-{index}");
-            if plan.profile == Profile::Replaced {
-                sim.client(
-                    name,
-                    workload::replaced::write(Rc::clone(run_state), bootstrap.clone(), index - 1),
-                );
-                continue;
-            }
-            if plan.profile == Profile::CatchUp {
-                let nodes = brokers.values().cloned().collect();
-                sim.client(name, workload::catch_up::run(Rc::clone(run_state), bootstrap.clone(), nodes));
-                break;
-            }
-            let work = Work {
-                run_state: Rc::clone(run_state),
-                bootstrap: bootstrap.clone(),
-                brokers: brokers.values().cloned().collect(),
-                groups: plan.groups,
-                transactions: plan.transactions,
-                queues: plan.queues,
-                schemas: plan.schemas,
-                delays: plan.delays,
-                backups: plan.backups,
-                recreated_topic: plan.recreates_topics(),
-                kafka: plan
-                    .kafka
-                    .then(|| brokers.keys().map(|name| format!("{name}:{}", broker::KAFKA_PORT)).collect()),
-                restores: plan.profile == Profile::Restores,
-                index,
-            };
-            sim.client(name.as_str(), work.run());
-            roster.add(name, NodeKind::Client);
-        }
         let with_transactions = TRANSACTION_TOPICS.into_iter().filter(|_| plan.transactions);
         let unclean = plan.side_topics().into_iter().filter(|topic| topic.name == UNCLEAN.name);
         let topics = TOPICS.into_iter().chain(with_transactions).chain(unclean).collect();
-        Cluster { sim, roster, brokers, controllers, topics, store, backup, bootstrap }
+        Cluster {
+            network: Rc::clone(network),
+            roster,
+            brokers,
+            controllers,
+            topics,
+            store,
+            backup,
+            bootstrap,
+        }
     }
 
     /// Runs one step of simulated time.
     pub fn step(&mut self) -> Result<(), String> {
+        self.tick_disks();
+        self.network().sim.step().map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Sets the time of the brokers' disks. A cluster needs this when the other one runs the step.
+    pub fn tick_disks(&self) {
         self.brokers.values().for_each(BrokerNode::tick);
-        self.sim.step().map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Returns the brokers' addresses for clients.
+    pub fn bootstrap(&self) -> &[String] {
+        &self.bootstrap
+    }
+
+    /// Returns the brokers' addresses for Kafka's protocol.
+    pub fn kafka_addresses(&self) -> Vec<String> {
+        self.brokers.keys().map(|name| format!("{name}:{}", broker::KAFKA_PORT)).collect()
     }
 
     /// Changes how the object stores behave, if there are any.
@@ -188,7 +207,8 @@ impl Cluster {
         client: impl FnOnce(Vec<String>) -> F,
     ) {
         let running = client(self.bootstrap.clone());
-        self.sim.client(name, async move {
+        self.roster.add(name.to_owned(), NodeKind::Client);
+        self.network().sim.client(name, async move {
             running.await;
             Ok(())
         });
@@ -207,8 +227,8 @@ impl Cluster {
     }
 
     /// Returns the network.
-    pub fn sim(&self) -> &Sim {
-        &self.sim
+    pub fn network(&self) -> RefMut<'_, Network> {
+        self.network.borrow_mut()
     }
 
     /// Returns the names of all nodes.
@@ -320,12 +340,12 @@ impl Cluster {
         if let Some(broker) = self.brokers.get(node) {
             broker.crashed();
         }
-        self.sim.crash(node);
+        self.network().sim.crash(node);
     }
 
     /// Starts the process of a node again.
     pub fn start(&mut self, node: &str) {
-        self.sim.bounce(node);
+        self.network().sim.bounce(node);
     }
 
     /// Starts and kills the brokers as their [`BrokerNode::switch`] asks.

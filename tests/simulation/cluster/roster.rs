@@ -11,6 +11,8 @@ pub enum NodeKind {
     Coordinator,
     /// A machine with clients.
     Client,
+    /// A broker of the other cluster, in a run with a mirror.
+    Remote,
 }
 
 /// The names of all nodes, in a fixed order.

@@ -58,6 +58,8 @@ pub enum Fault {
         /// The nodes of one part.
         side: Vec<String>,
     },
+    /// All links between two clusters are cut.
+    Disconnected,
     /// Messages from one node are lost, but messages to it arrive.
     OneWayLoss {
         /// The sender whose messages are lost.
@@ -256,7 +258,7 @@ impl Fault {
                 let successors: Vec<String> = coordinators.iter().filter(there).cloned().collect();
                 // A coordinator that is down has no shards to take over.
                 let successors = if down.contains(&node) { Vec::new() } else { successors };
-                return Some(Fault::of_coordinator(dice, node, &all, crashable, &successors));
+                return Some(Fault::of_coordinator(dice, node, roster, crashable, &successors));
             }
             Profile::Volumes if favourite => return Fault::lost_volume(dice, &brokers, whole, busiest),
             _ => {}
@@ -299,6 +301,22 @@ impl Fault {
                 Some(Fault::Lagging { node: victim, at_most: dice.time(LAG.0, LAG.1) })
             }
             _ => None,
+        }
+    }
+
+    /// Chooses a random fault of the links between this cluster's brokers and those of the other cluster.
+    pub fn between_clusters(dice: &mut Dice, scene: Scene<'_>) -> Option<Fault> {
+        let (own, remote) = (scene.roster.of(NodeKind::Broker), scene.roster.of(NodeKind::Remote));
+        let (senders, receivers) = if dice.chance(65) { (own, remote) } else { (remote, own) };
+        let (from, to) = (dice.pick(&senders).clone(), dice.pick(&receivers).clone());
+        match dice.below(100) {
+            0..50 => Some(Fault::OneWayLoss { from, to: receivers }),
+            50..70 => Some(Fault::Slow { a: from, b: to, at_most: dice.time(LAG.0, LAG.1) }),
+            70..85 => Some(Fault::Disconnected),
+            _ => {
+                let fault = Fault::Lossy { from, to, arrive: dice.between(1, 20) };
+                scene.kinds.contains(&FaultKind::LossyLink).then_some(fault)
+            }
         }
     }
 
@@ -374,22 +392,19 @@ impl Fault {
     fn of_coordinator(
         dice: &mut Dice,
         node: String,
-        all: &[String],
+        roster: &Roster,
         crashable: bool,
         successors: &[String],
     ) -> Fault {
-        let named = |kind: &str| -> Vec<String> {
-            all.iter().filter(|other| other.starts_with(kind)).cloned().collect()
-        };
+        let brokers = roster.of(NodeKind::Broker);
         match dice.below(100) {
             0..30 if crashable => Fault::Kill { node },
             30..38 if crashable => Fault::PowerCut { node },
-            38..50 => Fault::OneWayLoss { from: node, to: vec![dice.pick(&named("broker")).clone()] },
+            38..50 => Fault::OneWayLoss { from: node, to: vec![dice.pick(&brokers).clone()] },
             50..62 => Fault::Lagging { node, at_most: dice.time(LAG.0, LAG.1) },
-            62..74 => Fault::OneWayLoss { to: named("controller"), from: node },
+            62..74 => Fault::OneWayLoss { to: roster.of(NodeKind::Controller), from: node },
             74..88 if !successors.is_empty() => {
-                let (broker, successor) =
-                    (dice.pick(&named("broker")).clone(), dice.pick(successors).clone());
+                let (broker, successor) = (dice.pick(&brokers).clone(), dice.pick(successors).clone());
                 Fault::ShardTakeover { node, broker, successor }
             }
             _ => Fault::Split { side: vec![node] },

@@ -2,7 +2,6 @@
 
 mod damage;
 mod fault;
-mod links;
 
 use crate::cluster::{Cluster, Health, NodeKind};
 use crate::dice::Dice;
@@ -10,7 +9,6 @@ use crate::kinds::FaultKind;
 use crate::plan::{Plan, Profile};
 use crate::workload::message_ids::ONCE;
 use fault::{Fault, Scene};
-use links::Links;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_core::BrokerEpoch;
@@ -64,9 +62,10 @@ pub struct Nemesis {
     dice: Dice,
     next: Duration,
     active: Vec<Active>,
-    links: Links,
     injected: u64,
     profile: Profile,
+    /// Whether it only disturbs the links to the other cluster.
+    is_between_clusters: bool,
     /// A topic whose segments are never damaged.
     spared_topic: Option<&'static str>,
     /// The enabled kinds of faults.
@@ -92,9 +91,9 @@ impl Nemesis {
             dice,
             next: Duration::ZERO,
             active: Vec::new(),
-            links: Links::default(),
             injected: 0,
             profile: plan.profile,
+            is_between_clusters: false,
             spared_topic: plan.trims_message_ids().then_some(ONCE.name),
             kinds: plan.kinds.clone(),
             transactions: plan.transactions,
@@ -102,6 +101,16 @@ impl Nemesis {
             damaged: false,
             one_disk_short: false,
             store: (plan.tier || plan.backups).then_some((Health::Down, Duration::ZERO)),
+        }
+    }
+
+    /// Creates a nemesis for the links between two clusters.
+    pub fn between_clusters(plan: &Plan, dice: Dice) -> Nemesis {
+        Nemesis {
+            is_between_clusters: true,
+            profile: Profile::Mixed,
+            store: None,
+            ..Nemesis::new(plan, dice)
         }
     }
 
@@ -117,7 +126,7 @@ impl Nemesis {
 
     /// Starts and ends the faults that are due. Must be called in each step of the simulation.
     pub fn turn(&mut self, now: Duration, cluster: &mut Cluster) {
-        self.links.deliver(&mut self.dice, cluster.sim());
+        cluster.network().deliver(&mut self.dice);
         self.crash_what_is_due(now, cluster);
         self.change_store(now, cluster);
         let (over, lasting) = std::mem::take(&mut self.active).into_iter().partition(|one| one.until <= now);
@@ -200,7 +209,8 @@ impl Nemesis {
                 whole,
                 busiest: busiest.as_ref(),
             };
-            let fault = Fault::draw(&mut self.dice, scene);
+            let draw = if self.is_between_clusters { Fault::between_clusters } else { Fault::draw };
+            let fault = draw(&mut self.dice, scene);
             let mut until = now + self.lasts();
             if let Some(fault) = fault {
                 match fault {
@@ -246,7 +256,8 @@ impl Nemesis {
     }
 
     fn lasts(&mut self) -> Duration {
-        let is_long = matches!(self.profile, Profile::Mixed | Profile::Coordinators);
+        let is_long =
+            matches!(self.profile, Profile::Mixed | Profile::Coordinators) && !self.is_between_clusters;
         let (least, most) = if is_long { LASTS } else { EAGER };
         self.dice.time(least, most)
     }
@@ -304,24 +315,24 @@ impl Nemesis {
             }
             Fault::Split { side } => {
                 let pairs = crossing(cluster, side);
-                self.links.cut(&pairs, cluster.sim());
+                cluster.network().cut(&pairs);
             }
             Fault::OneWayLoss { from, to } => {
                 let pairs: Vec<_> = to.iter().map(|to| (from.clone(), to.clone())).collect();
-                self.links.cut(&pairs, cluster.sim());
+                cluster.network().cut(&pairs);
             }
-            Fault::Slow { a, b, at_most } => self.links.slow(a, b, *at_most, cluster.sim()),
+            Fault::Slow { a, b, at_most } => cluster.network().slow(a, b, *at_most),
             Fault::Lagging { node, at_most } => {
                 for other in others(cluster, node) {
-                    self.links.slow(node, &other, *at_most, cluster.sim());
+                    cluster.network().slow(node, &other, *at_most);
                 }
             }
             Fault::ShardTakeover { node, broker, .. } => {
                 let pairs = to_controllers(cluster, &[node, broker]);
-                self.links.cut(&pairs, cluster.sim());
+                cluster.network().cut(&pairs);
             }
             Fault::LostStateWrites { node, broker } => {
-                self.links.cut(&[(node.clone(), broker.clone())], cluster.sim())
+                cluster.network().cut(&[(node.clone(), broker.clone())])
             }
             Fault::FullDisk { node, left } => {
                 let disk = cluster.disk(node);
@@ -345,9 +356,10 @@ impl Nemesis {
             Fault::Copied { node, .. } => {
                 self.copies.insert(node.clone(), cluster.disk(node).copy());
             }
+            Fault::Disconnected => cluster.set_disconnected(true),
             Fault::WrongClock { node, by } => cluster.set_clock(node, *by),
             Fault::Lossy { from, to, arrive } => {
-                self.links.lose_packets(from, to, *arrive, cluster.sim());
+                cluster.network().lose_packets(from, to, *arrive);
             }
         }
         // The crash happens at the latest just before the end of the fault.
@@ -388,7 +400,7 @@ impl Nemesis {
 
     fn cut_power(&mut self, node: &String, cluster: &mut Cluster) {
         // Cut the links first: a machine without power does not close its connections.
-        self.links.cut(&crossing(cluster, std::slice::from_ref(node)), cluster.sim());
+        cluster.network().cut(&crossing(cluster, std::slice::from_ref(node)));
         cluster.crash(node);
         if cluster.roster().kind(node) == Some(NodeKind::Broker) {
             cluster.disk(node).power_cut();
@@ -396,7 +408,7 @@ impl Nemesis {
     }
 
     fn give_power(&mut self, node: &String, cluster: &mut Cluster) {
-        self.links.mend(&crossing(cluster, std::slice::from_ref(node)), cluster.sim());
+        cluster.network().mend(&crossing(cluster, std::slice::from_ref(node)));
         cluster.start(node);
     }
 
@@ -412,8 +424,9 @@ impl Nemesis {
             Fault::ReplacedControllers { .. } => {
                 cluster.roster().of(NodeKind::Controller).iter().for_each(|node| cluster.start(node));
             }
+            Fault::Disconnected => cluster.set_disconnected(false),
             Fault::WrongClock { node, .. } => cluster.set_clock(node, 0),
-            Fault::Lossy { from, to, .. } => self.links.lose_no_packets(from, to, cluster.sim()),
+            Fault::Lossy { from, to, .. } => cluster.network().lose_no_packets(from, to),
             Fault::DiskFails { node } => {
                 cluster.disk(node).clear_faults();
                 cluster.start(node);
@@ -422,24 +435,24 @@ impl Nemesis {
             Fault::Blackout { nodes } => nodes.iter().for_each(|node| self.give_power(node, cluster)),
             Fault::Split { side } => {
                 let pairs = crossing(cluster, side);
-                self.links.mend(&pairs, cluster.sim());
+                cluster.network().mend(&pairs);
             }
             Fault::OneWayLoss { from, to } => {
                 let pairs: Vec<_> = to.iter().map(|to| (from.clone(), to.clone())).collect();
-                self.links.mend(&pairs, cluster.sim());
+                cluster.network().mend(&pairs);
             }
-            Fault::Slow { a, b, .. } => self.links.end_slow(a, b, cluster.sim()),
+            Fault::Slow { a, b, .. } => cluster.network().end_slow(a, b),
             Fault::Lagging { node, .. } => {
                 for other in others(cluster, node) {
-                    self.links.end_slow(node, &other, cluster.sim());
+                    cluster.network().end_slow(node, &other);
                 }
             }
             Fault::ShardTakeover { node, broker, .. } => {
                 let pairs = to_controllers(cluster, &[node, broker]);
-                self.links.mend(&pairs, cluster.sim());
+                cluster.network().mend(&pairs);
             }
             Fault::LostStateWrites { node, broker } => {
-                self.links.mend(&[(node.clone(), broker.clone())], cluster.sim())
+                cluster.network().mend(&[(node.clone(), broker.clone())])
             }
             Fault::FullDisk { node, .. } => cluster.disk(node).set_capacity(None),
         }

@@ -10,6 +10,10 @@ use thalweg_client::{Client, NewTopic, proto};
 use thalweg_core::ErrorCode;
 use tokio::time::sleep;
 
+/// The settings of a topic that keeps its old records in the object store.
+pub const TIERED: [(&str, &str); 3] =
+    [("remote.storage.enable", "true"), ("remote.max.lag.ms", "6000"), ("local.retention.ms", "3000")];
+
 /// Creates the topics with one replica per broker, but at most three. Retries until all exist.
 pub async fn create_topics(
     run_state: &Rc<RunState>,
@@ -68,12 +72,7 @@ pub(super) async fn create(
         configs.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
     // A restore can bring this one back after its objects were deleted.
     } else if run_state.uses_store.get() && name != PASSING.name {
-        let settings = [
-            ("remote.storage.enable", "true"),
-            ("remote.max.lag.ms", "6000"),
-            ("local.retention.ms", "3000"),
-        ];
-        configs.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        configs.extend(TIERED.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
     if name == held::TOPIC.name {
         configs.extend(held::SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));

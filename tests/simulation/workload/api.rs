@@ -15,6 +15,7 @@ use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::delay_service_client::DelayServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use thalweg_proto::v1::mirror_service_client::MirrorServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
@@ -95,6 +96,11 @@ impl Api {
     /// Returns the admin service of the current broker.
     pub fn admin(&self) -> AdminServiceClient<KnownChannel> {
         AdminServiceClient::new(self.channel())
+    }
+
+    /// Returns the mirror service of the current broker.
+    pub fn mirrors(&self) -> MirrorServiceClient<KnownChannel> {
+        MirrorServiceClient::new(self.channel())
     }
 
     /// Returns the transaction service of the current broker.

@@ -11,6 +11,7 @@ mod group;
 pub mod http;
 pub mod kafka;
 pub mod message_ids;
+pub mod mirrors;
 mod produce;
 pub mod queue;
 pub mod read;
@@ -87,7 +88,7 @@ fn records_of(data: &thalweg_client::proto::PartitionData) -> Vec<(i64, Value)> 
 }
 
 /// Decodes the value of a record. Returns `u64::MAX` for unexpected bytes.
-fn decode(bytes: Option<&[u8]>) -> Value {
+pub fn decode(bytes: Option<&[u8]>) -> Value {
     let first = bytes.and_then(|bytes| bytes.first_chunk::<8>());
     Value(first.map_or(u64::MAX, |bytes| u64::from_be_bytes(*bytes)))
 }

@@ -46,8 +46,8 @@ pub async fn drain(run_state: &Rc<RunState>, bootstrap: &[String]) {
     side::drain(run_state, bootstrap).await;
 }
 
-/// Returns the offset after the last committed record of each partition.
-async fn drain_topic(run_state: &RunState, api: &Api, topic: Topic) -> Vec<(Partition, i64)> {
+/// Reads a topic. Returns the offset after the last committed record of each partition.
+pub async fn drain_topic(run_state: &RunState, api: &Api, topic: Topic) -> Vec<(Partition, i64)> {
     let mut ends = Vec::new();
     for (partition, name, index) in partitions_of(topic) {
         for view in [View::Uncommitted, View::Committed] {
@@ -99,7 +99,8 @@ pub(super) async fn read_all(
     }
 }
 
-async fn high_watermark(api: &Api, topic: &str, index: i32) -> Result<i64, ApiError> {
+/// Reads the high watermark of a partition.
+pub async fn high_watermark(api: &Api, topic: &str, index: i32) -> Result<i64, ApiError> {
     let place = proto::ListOffsetsPartition {
         topic: topic.to_owned(),
         partition: index,

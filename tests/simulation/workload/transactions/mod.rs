@@ -3,12 +3,12 @@
 //! transactional id at the same time.
 
 mod copy;
-mod drain;
+pub(super) mod drain;
 mod kafka;
-mod producer;
+pub(super) mod producer;
 pub(super) mod sdk;
 mod side;
-mod write;
+pub(super) mod write;
 
 pub use drain::drain;
 
