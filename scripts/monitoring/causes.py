@@ -126,6 +126,12 @@ def unmounted_store(system: Deployment, stack: ExitStack) -> None:
     stack.callback(moved.rename, system.store)
 
 
+def frozen_source(system: Deployment, stack: ExitStack) -> None:
+    source = system.source.servers["dev"].child
+    source.send_signal(signal.SIGSTOP)
+    stack.callback(source.send_signal, signal.SIGCONT)
+
+
 def stalling_broker(system: Deployment, stack: ExitStack) -> None:
     broker = system.cluster.servers["broker-3"].child
 
@@ -175,6 +181,7 @@ STAGES = [
             ["ThalwegMessageIdsNearLimit", "ThalwegMessageIdsRefused", "ThalwegRequestsThrottled kind=write"],
         ),
         Cause(unmounted_store, ["ThalwegObjectStoreProblem", "ThalwegBackupTooOld"]),
+        Cause(frozen_source, ["ThalwegMirrorBehind mirror=old", "ThalwegMirrorProblem"], ["ThalwegMirrorOffsetsOld"]),
     ],
     [Cause(stalling_broker, on_each_port("ThalwegSlowProduce"), ["ThalwegSlowFlush", "ThalwegBackupTooOld"])],
     [Cause(large_schemas, ["ThalwegSchemaRegistryNearlyFull"])],

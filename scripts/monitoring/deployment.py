@@ -33,6 +33,8 @@ class Deployment:
     # The folder that is the object store, for tiered storage and backups.
     store: Path
     token_file: Path
+    # Another cluster, which a mirror copies.
+    source: servers.Cluster
 
     def as_new_user(self, name: str) -> "Deployment":
         """Returns the same cluster for a user without permissions."""
@@ -106,9 +108,9 @@ def repeating(action: Callable[..., object], *arguments: object) -> Iterator[Non
 
 @contextmanager
 def start(binary: Path) -> Iterator[Deployment]:
-    """Runs three brokers, a controller and a coordinator. Clients are the administrator."""
+    """Runs three brokers, a controller, a coordinator and the source of a mirror. Clients are the administrator."""
     http_addresses = servers.free_addresses(3)
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder, servers.dev(binary) as source:
         store = Path(folder) / "store"
         store.mkdir()
         token_file = Path(folder) / "admin"
@@ -131,4 +133,4 @@ def start(binary: Path) -> Iterator[Deployment]:
             binary, brokers=3, coordinators=1, kafka=True, metrics=True, broker_flags=flags
         ) as cluster:
             cluster.client_flags = [f"--token-file={token_file}"]
-            yield Deployment(cluster, http_addresses[0], store, token_file)
+            yield Deployment(cluster, http_addresses[0], store, token_file, source)

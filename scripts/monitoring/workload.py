@@ -18,6 +18,8 @@ def start(system: Deployment, stack: ExitStack) -> None:
     system.create_topic("archive", *TIERED)
     system.create_topic("jobs")
     system.register("orders-value")
+    system.source.run("topic create imports --partitions 1")
+    system.cluster.run(f"mirror create old --from {system.source.kafka_bootstrap()}")
     system.cluster.run("produce events --delay 1d", "tomorrow")
     system.cluster.run("queue configure mailers --topic jobs")
     # Jobs that stay behind would raise an alert.
@@ -47,5 +49,6 @@ def use_everything(system: Deployment) -> None:
     system.cluster.run("produce orders --encode", '{"id": 1}')
     system.cluster.run("produce jobs --delay 1s", "a job")
     system.cluster.run("produce archive", "for the store")
+    system.source.run("produce imports", "for the mirror")
     if not system.http("GET", "/topics/archive/records"):
         sys.exit("failed: a read over http")

@@ -759,3 +759,120 @@ tests:
               description: A disaster would now lose more than three intervals of data. `thalweg cluster health` names the cause.
               runbook: docs/runbooks/backup-too-old.md
       - {eval_time: 150m, alertname: ThalwegBackupTooOld}
+  - name: the source of a mirror freezes for 20 minutes, so its lag in records stays 0
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_mirror_lag_records{node="1",mirror="old"}', values: '0x30'}
+      - {series: 'thalweg_mirror_lag_seconds{node="1",mirror="old"}', values: '0+60x20 0x9'}
+      - {series: 'thalweg_mirror_lag_seconds{node="2",mirror="old"}', values: '0+60x20 0x9'}
+      - {series: 'thalweg_mirror_offsets_age_seconds{node="1",mirror="old"}', values: '0+60x20 1x9'}
+      - {series: 'thalweg_mirror_topics{node="1",mirror="old",state="paused"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: ThalwegMirrorBehind}
+      - eval_time: 7m
+        alertname: ThalwegMirrorBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, mirror: old}
+            exp_annotations:
+              summary: Mirror old is 7m 0s behind its source
+              description: A failover now would lose the records of that time. The copy is too slow or has stopped. `thalweg mirror describe` names the topics.
+              runbook: docs/runbooks/mirrors.md
+      - {eval_time: 10m, alertname: ThalwegMirrorOffsetsOld}
+      - eval_time: 11m
+        alertname: ThalwegMirrorOffsetsOld
+        exp_alerts:
+          - exp_labels: {severity: warning, mirror: old}
+            exp_annotations:
+              summary: The group offsets of mirror old are 11m 0s old
+              description: After a failover, groups would read records again. A lagging partition or an open transaction at the source delays the offsets of all groups.
+              runbook: docs/runbooks/mirrors.md
+      - {eval_time: 21m, alertname: ThalwegMirrorBehind}
+      - {eval_time: 21m, alertname: ThalwegMirrorOffsetsOld}
+  - name: a mirror loses the right to read one topic, which broker 2 leads
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_mirror_lag_seconds{node="1",mirror="old"}', values: '0x20'}
+      - {series: 'thalweg_mirror_lag_seconds{node="2",mirror="old"}', values: '0+60x10 0x9'}
+      - {series: 'thalweg_broker_problems{node="1",kind="mirror"}', values: '0x20'}
+      - {series: 'thalweg_broker_problems{node="2",kind="mirror"}', values: '0 1x9 0x9'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ThalwegMirrorProblem}
+      - eval_time: 6m
+        alertname: ThalwegMirrorProblem
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: A mirror has a problem or a warning
+              description: It cannot copy something, or its copy lacks something. `thalweg cluster health` names the mirror and the cause.
+              runbook: docs/runbooks/mirrors.md
+      - eval_time: 7m
+        alertname: ThalwegMirrorBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, mirror: old}
+            exp_annotations:
+              summary: Mirror old is 7m 0s behind its source
+              description: A failover now would lose the records of that time. The copy is too slow or has stopped. `thalweg mirror describe` names the topics.
+              runbook: docs/runbooks/mirrors.md
+      - {eval_time: 11m, alertname: ThalwegMirrorProblem}
+      - {eval_time: 11m, alertname: ThalwegMirrorBehind}
+  - name: a busy mirror lags for a moment, and a transaction at the source stays open for some minutes
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_mirror_lag_records{node="1",mirror="old"}', values: '100000x20'}
+      - {series: 'thalweg_mirror_lag_seconds{node="1",mirror="old"}', values: '2x4 61 120 180 90 2x11'}
+      - {series: 'thalweg_mirror_offsets_age_seconds{node="1",mirror="old"}', values: '0+60x9 1x10'}
+      - {series: 'thalweg_broker_problems{node="1",kind="mirror"}', values: '0x4 1x2 0x12'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: ThalwegMirrorBehind}
+      - {eval_time: 9m, alertname: ThalwegMirrorOffsetsOld}
+      - {eval_time: 7m, alertname: ThalwegMirrorProblem}
+  - name: two topics of a mirror fail, and are copied again
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_mirror_topics{node="1",mirror="old",state="failed"}', values: '0x4 2x9 0x5'}
+      - {series: 'thalweg_mirror_topics{node="1",mirror="old",state="mirroring"}', values: '9x4 7x9 9x5'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: ThalwegMirrorTopicsFailed}
+      - eval_time: 6m
+        alertname: ThalwegMirrorTopicsFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, mirror: old}
+            exp_annotations:
+              summary: 2 topics of mirror old have failed
+              description: They are no longer copied, and they stay failed until you act. `thalweg mirror describe` names the cause.
+              runbook: docs/runbooks/mirrors.md
+      - {eval_time: 15m, alertname: ThalwegMirrorTopicsFailed}
+  - name: a paused mirror raises only its own alert
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_mirror_topics{node="1",mirror="old",state="paused"}', values: '9x70'}
+      - {series: 'thalweg_mirror_lag_seconds{node="2",mirror="old"}', values: '0+60x70'}
+      - {series: 'thalweg_mirror_offsets_age_seconds{node="1",mirror="old"}', values: '0+60x70'}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: ThalwegMirrorPaused}
+      - eval_time: 60m
+        alertname: ThalwegMirrorPaused
+        exp_alerts:
+          - exp_labels: {severity: warning, mirror: old}
+            exp_annotations:
+              summary: Mirror old is paused
+              description: It copies nothing, and the source may delete records before they are copied.
+              runbook: docs/runbooks/mirrors.md
+      - {eval_time: 60m, alertname: ThalwegMirrorBehind}
+      - {eval_time: 60m, alertname: ThalwegMirrorOffsetsOld}
+  - name: a paused mirror does not hide the lag of another
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_mirror_topics{node="1",mirror="other",state="paused"}', values: '9x20'}
+      - {series: 'thalweg_mirror_lag_seconds{node="1",mirror="other"}', values: '0+60x20'}
+      - {series: 'thalweg_mirror_topics{node="1",mirror="old",state="paused"}', values: '0x20'}
+      - {series: 'thalweg_mirror_lag_seconds{node="1",mirror="old"}', values: '90x20'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ThalwegMirrorBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, mirror: old}
+            exp_annotations:
+              summary: Mirror old is 1m 30s behind its source
+              description: A failover now would lose the records of that time. The copy is too slow or has stopped. `thalweg mirror describe` names the topics.
+              runbook: docs/runbooks/mirrors.md

@@ -100,6 +100,51 @@ groups:
           summary: The cluster has no recent complete restore point
           description: A disaster would now lose more than three intervals of data. `thalweg cluster health` names the cause.
           runbook: docs/runbooks/backup-too-old.md
+      - alert: ThalwegMirrorBehind
+        # The lag in seconds also grows while the source refuses the mirror or does not answer. The lag in records does not.
+        expr: >-
+          max by (mirror) (thalweg_mirror_lag_seconds) > 60
+          unless max by (mirror) (thalweg_mirror_topics{state="paused"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
+          description: A failover now would lose the records of that time. The copy is too slow or has stopped. `thalweg mirror describe` names the topics.
+          runbook: docs/runbooks/mirrors.md
+      - alert: ThalwegMirrorOffsetsOld
+        expr: >-
+          max by (mirror) (thalweg_mirror_offsets_age_seconds) > 300
+          unless max by (mirror) (thalweg_mirror_topics{state="paused"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group offsets of mirror {{ $labels.mirror }} are {{ $value | humanizeDuration }} old"
+          description: After a failover, groups would read records again. A lagging partition or an open transaction at the source delays the offsets of all groups.
+          runbook: docs/runbooks/mirrors.md
+      - alert: ThalwegMirrorTopicsFailed
+        expr: max by (mirror) (thalweg_mirror_topics{state="failed"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} topics of mirror {{ $labels.mirror }} have failed"
+          description: They are no longer copied, and they stay failed until you act. `thalweg mirror describe` names the cause.
+          runbook: docs/runbooks/mirrors.md
+      - alert: ThalwegMirrorProblem
+        expr: max(thalweg_broker_problems{kind="mirror"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A mirror has a problem or a warning
+          description: It cannot copy something, or its copy lacks something. `thalweg cluster health` names the mirror and the cause.
+          runbook: docs/runbooks/mirrors.md
+      - alert: ThalwegMirrorPaused
+        expr: max by (mirror) (thalweg_mirror_topics{state="paused"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is paused"
+          description: It copies nothing, and the source may delete records before they are copied.
+          runbook: docs/runbooks/mirrors.md
       - alert: ThalwegWaitingPartitions
         expr: thalweg_broker_problems{kind="waiting_partition"} > 0
         for: 1m
