@@ -19,7 +19,7 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
     }
-    assert_eq!(CATALOGUE.len(), 43);
+    assert_eq!(CATALOGUE.len(), 44);
 }
 
 #[test]
