@@ -28,11 +28,11 @@ fn b02_b03_b07_b08_a_cluster_returns_with_its_settings_and_offsets_again_and_aga
     for round in 0..2 {
         take_point(&dev);
         let records = read_exactly(&dev, "t");
-        let configs = dev.json("topic describe t")[0]["configs"].clone();
+        let configs = dev.json("topic describe t")["configs"].clone();
         dev.write("t -p 0", "lost\n");
         dev = replace(&store, dev);
         assert_eq!(read_exactly(&dev, "t"), records);
-        assert_eq!(dev.json("topic describe t")[0]["configs"], configs);
+        assert_eq!(dev.json("topic describe t")["configs"], configs);
         assert_eq!(dev.ok("consume t --group g -n 1"), format!("{}\n", 4 + round));
         dev.write("t -p 0", &format!("new {round}\n"));
     }
