@@ -9,9 +9,9 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -34,6 +34,8 @@ class Side:
     bootstrap: str
     processes: list[servers.Process]
     topic_settings: list[str]
+    # The bootstrap addresses of Kafka's further listeners, by their names.
+    listeners: dict[str, str] = field(default_factory=dict)
 
     def cpu_seconds(self) -> float:
         """Returns the processor time that the servers have used."""
@@ -44,6 +46,11 @@ def java(heap: str, *arguments: str) -> list[str]:
     """Returns the command for a class of Apache Kafka, with the collector that Kafka's own scripts choose."""
     jars = subprocess.check_output([HERE.parent / "tool", "kafka-jars"], text=True).strip()
     return ["java", f"-Xmx{heap}", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", f"{jars}/*", *arguments]
+
+
+def server_java(*arguments: str) -> list[str]:
+    """Returns the command for a class of Kafka's server, with the heap that Kafka's own scripts choose."""
+    return java("1g", *arguments)
 
 
 @contextmanager
@@ -63,19 +70,30 @@ def is_open(address: str) -> bool:
 
 
 @contextmanager
-def kafka(nodes: int, more_settings: dict[str, str] | None = None) -> Iterator[Side]:
-    """Runs Apache Kafka with its defaults and `more_settings`. Each process is a broker and a controller."""
-    addresses = servers.free_addresses(2 * nodes)
-    brokers, voters = addresses[:nodes], addresses[nodes:]
+def kafka(
+    nodes: int,
+    more_settings: dict[str, str] | None = None,
+    *,
+    listeners: dict[str, str] | None = None,
+    command: Callable[..., list[str]] = server_java,
+) -> Iterator[Side]:
+    """Runs Apache Kafka with its defaults and `more_settings`. Each process is a broker and a controller.
+
+    `listeners` has the security protocol of each further listener. `command` returns the command for a Java class.
+    """
+    protocols = {"PLAINTEXT": "PLAINTEXT", "CONTROLLER": "PLAINTEXT", **(listeners or {})}
+    addresses = {name: servers.free_addresses(nodes) for name in protocols}
+    brokers, voters = addresses["PLAINTEXT"], addresses["CONTROLLER"]
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         processes = []
-        for node, (broker, voter) in enumerate(zip(brokers, voters, strict=True)):
+        for node in range(nodes):
             file = Path(directory) / f"{node}.properties"
             settings = {
                 "process.roles": "broker,controller",
                 "node.id": node,
                 "controller.quorum.voters": ",".join(f"{number}@{one}" for number, one in enumerate(voters)),
-                "listeners": f"PLAINTEXT://{broker},CONTROLLER://{voter}",
+                "listeners": ",".join(f"{name}://{of_nodes[node]}" for name, of_nodes in addresses.items()),
+                "listener.security.protocol.map": ",".join(map(":".join, protocols.items())),
                 "controller.listener.names": "CONTROLLER",
                 "log.dirs": f"{directory}/{node}",
                 "offsets.topic.replication.factor": nodes,
@@ -84,12 +102,12 @@ def kafka(nodes: int, more_settings: dict[str, str] | None = None) -> Iterator[S
                 **(more_settings or {}),
             }
             file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-            formatting = java("1g", "kafka.tools.StorageTool", "format", "-t", "B" * 21 + "A", "-c", str(file))
+            formatting = command("kafka.tools.StorageTool", "format", "-t", "B" * 21 + "A", "-c", str(file))
             subprocess.run(formatting, stdout=subprocess.DEVNULL, check=True)
-            processes.append(stack.enter_context(servers.Process("Kafka", java("1g", "kafka.Kafka", str(file)))))
+            processes.append(stack.enter_context(servers.Process("Kafka", command("kafka.Kafka", str(file)))))
             stack.callback(processes[-1].stop, signal.SIGKILL)
         servers.wait_until("Kafka runs", lambda: all(map(is_open, brokers)))
-        yield Side(",".join(brokers), processes, [])
+        yield Side(",".join(brokers), processes, [], {name: ",".join(addresses[name]) for name in listeners or {}})
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Follows docs/guides/mirroring.md: MirrorMaker 2 copies topics and the offsets of groups."""
+"""Follows the last part of docs/guides/mirroring.md: MirrorMaker 2 copies topics and the offsets of groups."""
 
 import re
 import subprocess
