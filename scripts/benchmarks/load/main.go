@@ -6,17 +6,20 @@
 //	load BOOTSTRAP TOPIC produce|consume RECORDS         prints the records per second
 //	load BOOTSTRAP TOPIC latency RECORDS                 writes 1,000 records per second; prints the p99 in us
 //	load BOOTSTRAP TOPIC delay RECORDS RACK              the same, but until a consumer in the rack has each record
+//	load BOOTSTRAP TOPIC lag RECORDS COPY                writes 10 MB/s; prints the p99 of the lag of COPY in us
 package main
 
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"fmt"
 	"log"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -36,7 +39,7 @@ func check(err error) {
 
 func main() {
 	if len(os.Args) < 5 {
-		log.Fatal("usage: load BOOTSTRAP TOPIC create|delete|produce|consume|latency|delay NUMBER")
+		log.Fatal("usage: load BOOTSTRAP TOPIC create|delete|produce|consume|latency|delay|lag NUMBER")
 	}
 	topic, action := os.Args[2], os.Args[3]
 	number, err := strconv.Atoi(os.Args[4])
@@ -51,7 +54,7 @@ func main() {
 	switch action {
 	case "consume":
 		options = append(options, kgo.ConsumeTopics(topic))
-	case "latency":
+	case "latency", "lag":
 		options = append(options, kgo.ProducerLinger(0))
 	case "delay":
 		options = append(options, kgo.ProducerLinger(0), kgo.ConsumeTopics(topic), kgo.Rack(os.Args[5]),
@@ -79,6 +82,8 @@ func main() {
 		fmt.Println(latency(number, func() { write(client, value) }))
 	case "delay":
 		fmt.Println(delay(client, value, number))
+	case "lag":
+		fmt.Println(lag(client, topic, os.Args[5], value, number))
 	default:
 		log.Fatalf("no action is named %s", action)
 	}
@@ -134,6 +139,50 @@ func delay(client *kgo.Client, value []byte, count int) int64 {
 		client.Produce(background, kgo.SliceRecord(value), func(_ *kgo.Record, err error) { check(err) })
 		consume(client, 1)
 	})
+}
+
+// lag writes 10 MB/s. It returns the p99 of the time from a record's acknowledgement until a consumer of the copy has
+// it, in microseconds. The records of the first second do not count.
+func lag(client *kgo.Client, topic, copyBootstrap string, value []byte, count int) int64 {
+	const perSecond = 10_000_000 / recordBytes
+	began, total := time.Now(), perSecond+count
+	reader, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(copyBootstrap, ",")...), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(began.UnixMilli())))
+	check(err)
+	defer reader.Close()
+	acknowledged, read := make([]time.Time, total), make([]time.Time, total)
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for number := range total {
+			time.Sleep(time.Until(began.Add(time.Duration(number) * time.Second / perSecond)))
+			// A record is known by its number, because MirrorMaker changes its offset.
+			record := kgo.SliceRecord(slices.Clone(value))
+			binary.BigEndian.PutUint64(record.Value, uint64(number))
+			client.Produce(background, record, func(_ *kgo.Record, err error) {
+				check(err)
+				acknowledged[number] = time.Now()
+			})
+		}
+		check(client.Flush(background))
+	})
+	for missing := total; missing > 0; {
+		fetches := reader.PollFetches(background)
+		check(fetches.Err())
+		now := time.Now()
+		fetches.EachRecord(func(record *kgo.Record) {
+			if number := binary.BigEndian.Uint64(record.Value); read[number].IsZero() {
+				read[number] = now
+				missing--
+			}
+		})
+	}
+	writer.Wait()
+	lags := make([]time.Duration, count)
+	for index := range lags {
+		lags[index] = read[perSecond+index].Sub(acknowledged[perSecond+index])
+	}
+	slices.Sort(lags)
+	return lags[count*99/100].Microseconds()
 }
 
 // latency runs a step at most 1,000 times per second, and returns the p99 of its time in microseconds.
