@@ -3,6 +3,7 @@
 
 mod divergence;
 mod failures;
+mod features;
 mod groups;
 mod promotion;
 mod records;

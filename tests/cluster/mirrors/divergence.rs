@@ -19,7 +19,7 @@ fn m06_a_recreated_topic_is_named_and_is_copied_on_request() {
     source.ok("topic delete t");
     source.ok("topic create t --partitions 1");
     source.write("t", &numbers(100..110));
-    let id = source.json("topic describe t")[0]["topic_id"].take();
+    let id = source.json("topic describe t")["topic_id"].take();
     await_text(&copy, "cluster health", id.as_str().unwrap());
     assert_eq!(read(&copy, "t"), numbers(0..5));
     copy.command("mirror promote m").run().refused(&["has deleted topic t"]);

@@ -40,7 +40,8 @@ fn m16_m18_a_frozen_source_is_reported_and_delays_neither_a_stop_nor_a_failover(
     assert!(first_topic(&copy)["lag_ms"].as_i64().unwrap() > 1_000);
     copy.dev.stop();
     copy.dev.restart();
-    copy.ok("mirror promote m --force");
+    let promoted = copy.json("mirror promote m --force")["topics"][0].take();
+    assert!(promoted["lag"].is_null() && promoted["lag_ms"].is_null(), "it has had no contact: {promoted}");
     copy.write("t", "1\n");
     assert_eq!(read(&copy, "t"), numbers(0..2));
 }

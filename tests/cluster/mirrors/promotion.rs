@@ -57,6 +57,7 @@ async fn a_switchover_under_load_loses_no_acknowledged_record_and_waits_for_tran
         acknowledged
     });
     await_text(&copy, "consume t --from-beginning --until-end", "9\n");
+    assert!(copy.ok("mirror promote m --dry-run").contains("a transaction is open in topic u"));
     copy.command("mirror promote m --wait 1ms").run().refused(&["a transaction is open in topic u"]);
     open.commit().await.unwrap();
     copy.ok("mirror promote m");
@@ -76,7 +77,7 @@ async fn m01_m15_a_failover_aborts_open_transactions_raises_the_epoch_and_stores
     open.write("t", 0, &["aborted"]).await.unwrap();
     await_text(&copy, "consume t --from-beginning --until-end --isolation read_uncommitted", "aborted");
     let leader_epoch =
-        |site: &Site| site.json("topic describe t")[0]["partitions"][0]["leader_epoch"].as_i64().unwrap();
+        |site: &Site| site.json("topic describe t")["partitions"][0]["leader_epoch"].as_i64().unwrap();
     let epoch_before = leader_epoch(&source).max(leader_epoch(&copy));
     source.dev.kill();
 

@@ -114,6 +114,7 @@ fn m07_a_copy_begins_at_a_high_offset() {
     let segment = segments(&source.dev.data_dir().join("logs"), "t", 0).remove(0);
     std::fs::rename(&segment, segment.with_file_name(format!("{FIRST:020}.log"))).unwrap();
     source.dev.restart();
+    source.ok(&format!("topic trim t --offset {FIRST}"));
     source.write("t", "first\n");
     let copy = source.mirrored();
     await_copy(&source, &copy, "t");

@@ -26,12 +26,16 @@ fn new_topics_partitions_and_settings_follow_but_a_deletion_does_not() {
     source.ok("topic alter eu.orders -c max.message.bytes=50000 --delete-config retention.ms");
     source.write("eu.orders -p 2", "third\n");
     await_copy(&source, &copy, "eu.orders");
-    let configs = |site: &Site| site.json("topic describe eu.orders")[0]["configs"].take();
+    let configs = |site: &Site| site.json("topic describe eu.orders")["configs"].take();
     eventually("the settings are equal", || (configs(&source) == configs(&copy)).then_some(()));
 
     source.ok("topic delete eu.orders");
     await_text(&copy, "cluster health", "the source has deleted the topic");
     assert_eq!(read(&copy, "eu.orders").lines().count(), 4);
+    copy.ok("mirror promote m --force");
+    eventually("no source is left to fence", || {
+        (copy.command("mirror delete m").run().code == 0).then_some(())
+    });
 }
 
 #[test]

@@ -22,8 +22,8 @@ const MAX_FILE_BYTES: u64 = (256 << 10) + 1;
 /// The pause between two calls of a promotion that waits.
 const PROMOTE_PAUSE: Duration = Duration::from_millis(200);
 /// How to undo the fence of a promotion that is not complete.
-const GIVE_UP: &str = "A Thalweg source may be read-only already; to give up, run there for each topic: thalweg \
-                       topic alter TOPIC --delete-config mirror.replaced.by";
+const GIVE_UP: &str = "If the source is a Thalweg cluster, it may be read-only already; to give up, run there for \
+                       each topic: thalweg topic alter TOPIC --delete-config mirror.replaced.by";
 
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: MirrorArgs) -> Result<(), CliError> {
@@ -223,10 +223,14 @@ fn call_error(error: ClientError) -> CliError {
         (ClientError::Transport(status), _) if status.code() == tonic::Code::Unimplemented => {
             CliError::failed("a broker is too old for mirrors").with_hint("finish the upgrade first")
         }
-        (_, Some(error)) if error.field.as_deref() == Some("source") => CliError::failed(&error.message)
-            .with_hint(
+        (_, Some(error))
+            if error.field.as_deref() == Some("source.bootstrap")
+                && error.code == ErrorCode::PolicyViolation =>
+        {
+            CliError::failed(&error.message).with_hint(
                 "the brokers connect to the source, so they must reach all addresses that it advertises",
-            ),
+            )
+        }
         _ => refused(error, None),
     }
 }

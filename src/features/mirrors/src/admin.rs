@@ -106,5 +106,9 @@ fn check_settings(mirrors: &Mirrors, image: &MetadataImage, spec: &MirrorSpec) -
 /// Connects to the source, and lists its topics.
 async fn look_at(mirrors: &Mirrors, spec: &MirrorSpec) -> Result<View, ApiError> {
     let view = Source::new(&mirrors.dialer, spec).view(None).await;
-    view.map_err(|problem| ApiError::from(problem).with_field("source"))
+    view.map_err(|problem| {
+        // Refused credentials are a lasting problem, and an address that does not answer is not.
+        let field = if problem.is_lasting { "source" } else { "source.bootstrap" };
+        ApiError::from(problem).with_field(field)
+    })
 }

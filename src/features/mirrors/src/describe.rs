@@ -87,7 +87,7 @@ pub fn topic_of(
         name: topic.name.to_string(),
         partitions,
         lag: progress.lag.filter(|_| progress.partitions == partitions),
-        lag_ms: progress.lag_ms,
+        lag_ms: progress.lag_ms.filter(|_| progress.partitions == partitions),
         warnings: origin.warnings.clone(),
         ..Default::default()
     };

@@ -153,7 +153,8 @@ impl Status {
                 name: at.topic.to_string(),
                 partitions: 1,
                 lag: led.lag(&progress),
-                lag_ms: Some(millis(progress.caught_up.elapsed())),
+                // An earlier leader may have been behind for long.
+                lag_ms: progress.source_end.map(|_| millis(progress.caught_up.elapsed())),
                 problem: problem.map(|(problem, _)| format!("{at}: {}", problem.message)).unwrap_or_default(),
                 ..Default::default()
             };
@@ -216,7 +217,7 @@ impl Status {
 pub fn add(sum: &mut v1::MirrorTopic, more: v1::MirrorTopic) {
     sum.partitions += more.partitions;
     sum.lag = sum.lag.zip(more.lag).map(|(one, other)| one.saturating_add(other));
-    sum.lag_ms = sum.lag_ms.max(more.lag_ms);
+    sum.lag_ms = sum.lag_ms.zip(more.lag_ms).map(|(one, other)| one.max(other));
     if sum.problem.is_empty() {
         sum.problem = more.problem;
     }

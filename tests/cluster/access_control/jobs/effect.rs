@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// The fields that change with time, or with the work of other jobs.
-const VOLATILE_FIELDS: [&str; 2] = ["oldest_age_ms", "metadata_version"];
+const VOLATILE_FIELDS: [&str; 4] = ["oldest_age_ms", "metadata_version", "lag_ms", "offsets_age_ms"];
 /// The time limit for an effect, even on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two checks of an effect.

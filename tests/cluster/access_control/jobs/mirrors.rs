@@ -1,7 +1,7 @@
 //! The jobs with mirrors.
 
 use super::Job;
-use super::effect::shows;
+use super::effect::{lacks, shows};
 use crate::harness::Commands;
 use crate::mirrors::Site;
 
@@ -9,9 +9,13 @@ pub const JOBS: &[Job] = &[("manage mirrors", |job| {
     let source = Site::start();
     source.ok("topic create mirrored --partitions 1");
     let create = format!("mirror create copy --from {} --schemas=false", source.kafka);
-    job.changes(&create, &[shows("mirror list", "copy"), shows("topic list", "mirrored")]);
+    // Each effect is a settled state, so that the next step sees no change that it has not caused.
+    job.changes(&create, &[shows("mirror list", r#""state":"mirroring","partitions":1,"lag":0"#)]);
     job.reads("mirror describe copy", "mirrored");
-    job.changes("mirror pause copy", &[shows("mirror list", "paused")]);
-    job.changes("mirror promote copy --force", &[shows("mirror list", "promoted")]);
-    job.changes("mirror delete copy --force", &[shows("mirror list", "no mirrors")]);
+    job.changes("mirror alter copy --group other", &[shows("mirror list", r#""groups":["other"]"#)]);
+    job.changes(
+        "mirror promote copy",
+        &[shows("mirror list", r#""state":"promoted","partitions":1,"lag":null"#)],
+    );
+    job.changes("mirror delete copy", &[lacks("mirror list", "copy")]);
 })];

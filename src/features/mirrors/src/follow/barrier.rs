@@ -91,6 +91,15 @@ impl Ends {
         earlier.0.iter().all(|(name, topic)| self.0.get(name).is_some_and(|own| own.id == topic.id))
     }
 
+    /// The first topic of `other` in which one of these bounds is lower or missing.
+    pub fn first_below<'a>(&self, other: &'a Ends) -> Option<&'a str> {
+        let is_reached = |name: &str, wanted: &TopicEnds| {
+            let own = self.0.get(name).map_or(&[][..], |topic| &topic.offsets);
+            own.len() >= wanted.offsets.len() && own.iter().zip(&wanted.offsets).all(|(own, end)| own >= end)
+        };
+        other.0.iter().find(|(name, topic)| !is_reached(name, topic)).map(|(name, _)| name.as_str())
+    }
+
     /// The topics that have not reached their ends, each with the offsets that it lacks, as far as that is known.
     pub async fn behind(&self, mirrors: &Mirrors, isolation: Isolation) -> BTreeMap<&str, i64> {
         let mut wanted = Vec::new();

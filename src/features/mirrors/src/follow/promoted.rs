@@ -1,6 +1,6 @@
 //! Fences the sources of promoted topics, and reports the records that these have taken meanwhile.
 
-use super::topics::{read_settings, source_of};
+use super::topics::{is_gone, read_settings, source_of};
 use super::{Ends, Link};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
@@ -49,6 +49,10 @@ pub fn must_fence(image: &MetadataImage, mirror: &str) -> bool {
 pub async fn watch(link: Link<'_>, view: &View) -> Findings {
     let mut findings = Findings::default();
     let mut topics = watched(&link.image(), link.name);
+    // A deleted topic takes no writes either.
+    let gone = topics.iter().filter(|topic| can_fence(topic) && is_gone(topic, view));
+    let changes = gone.map(|topic| (topic.id, TopicChange::SourceFenced)).collect();
+    findings.ok(link.mirrors.change_topics(link.name, changes).await.map_err(Problem::from));
     topics.retain(|topic| source_of(topic, view).is_ok());
     let (fenceable, others): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| can_fence(topic));
     if !fenceable.is_empty() {

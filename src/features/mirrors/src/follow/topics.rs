@@ -14,7 +14,7 @@ use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_core::metadata::mirror::{
     COPIED_SETTINGS, MirrorChange, Phase, REPLACED_BY, TopicChange, TopicMirror,
 };
-use thalweg_core::{Offset, TopicId, TopicName};
+use thalweg_core::{ErrorCode, Offset, TopicId, TopicName};
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
 
 /// How many topics are created or changed at the same time.
@@ -179,10 +179,12 @@ async fn add(
     };
     let origin = TopicMirror { first_offsets, can_fence: settings.can_fence(), ..origin(link, source) };
     let epochs = source.partitions.iter().map(|partition| epoch_above(partition.epoch)).collect();
-    Ok(link
-        .mirrors
-        .change(link.name, MirrorChange::AddTopic { topic, origin: Box::new(origin), epochs })
-        .await?)
+    let change = MirrorChange::AddTopic { topic, origin: Box::new(origin), epochs };
+    link.mirrors.change(link.name, change).await.map_err(|error| match error.code {
+        // A promotion adds topics too. The next attempt tells whether this one belongs to the mirror.
+        ErrorCode::TopicAlreadyExists => Problem::passing("it was created a moment ago"),
+        _ => error.into(),
+    })
 }
 
 /// The origin of a topic whose copy begins now.

@@ -73,6 +73,11 @@ pub(super) async fn promote(
     findings.into_notes()?;
     let view = fence_all(link, view, &fenceable, true).await?;
     if is_dry_run {
+        let stable = read_ends(link, &view, &topics, Bound::StableEnd).await?;
+        let open = stable.first_below(&first_ends);
+        response.notes.extend(
+            open.map(|name| format!("a transaction is open in topic {name}; a promotion waits for it")),
+        );
         response.notes.extend(still_running(&groups, &first_ends));
         response.group_count = count(groups.iter().filter(|group| reads_any(group, &first_ends)).count());
         return Ok(());
@@ -156,9 +161,7 @@ async fn wait_for_transactions(
     loop {
         let stable = read_ends(link, view, topics, Bound::StableEnd).await?;
         let ends = read_ends(link, view, topics, Bound::End).await?;
-        let Some((name, _)) = ends.0.iter().find(|(name, topic)| stable.0.get(*name) != Some(topic)) else {
-            return Ok(ends);
-        };
+        let Some(name) = stable.first_below(&ends) else { return Ok(ends) };
         if Instant::now() >= until {
             return Err(Problem::passing(format!("a transaction is open in topic {name} at the source")));
         }
@@ -209,6 +212,10 @@ async fn complete(
         Committer::default().commit(link, &groups, ends, MirroredOffsets::Final).await;
     response.notes.extend(findings.into_notes()?);
     response.notes.extend(still_running(&groups, ends));
+    if groups.iter().any(|group| group.listed.is_queue && reads_any(group, ends)) {
+        let note = "queues continue at the start offsets that the source reports; finished jobs after them run again";
+        response.notes.push(note.to_owned());
+    }
     response.group_count = count(group_count);
 
     // New metadata, because a topic may have got partitions.

@@ -57,8 +57,12 @@ impl Connection {
             used_at: Instant::now(),
         };
         let versions = connection.call(&wire::api_versions()).await.map_err(|problem| {
-            let other = if tls.is_some() { "" } else { ", and does it need TLS" };
-            Problem::passing(format!("{}; is it a port for Kafka's protocol{other}?", problem.message))
+            // With TLS 1.3, a server refuses a certificate only after the handshake.
+            let other = if tls.is_some() { "need another client certificate" } else { "need TLS" };
+            Problem::passing(format!(
+                "{}; is it a port for Kafka's protocol, and does it {other}?",
+                problem.message
+            ))
         })?;
         connection.versions = Some(versions);
         Ok(connection)

@@ -113,16 +113,24 @@ impl Source {
     /// Sends a request that may be repeated to one broker.
     pub async fn call<T>(&self, address: &str, request: &Request<T>) -> Result<T, Problem> {
         let idle = self.idle.lock().remove(address);
-        // The broker may have closed it, or its login may have expired.
-        let mut connection = match idle.filter(Connection::is_fresh) {
-            Some(connection) => connection,
-            None => self.connect(address).await?,
-        };
+        // A failure here is not reported, because the broker may have closed the connection or ended its login.
+        if let Some(mut connection) = idle.filter(Connection::is_fresh)
+            && let Ok(response) = connection.call(request).await
+        {
+            self.keep(connection);
+            return Ok(response);
+        }
+        let mut connection = self.connect(address).await?;
         let response = connection.call(request).await?;
+        self.keep(connection);
+        Ok(response)
+    }
+
+    /// Keeps a connection for the next request.
+    fn keep(&self, connection: Connection) {
         let mut idle = self.idle.lock();
         idle.retain(|_, other| other.is_fresh());
-        idle.insert(address.to_owned(), connection);
-        Ok(response)
+        idle.insert(connection.address().to_owned(), connection);
     }
 
     /// The metadata of these topics, or of all, from the first broker that answers.
