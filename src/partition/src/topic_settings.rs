@@ -5,6 +5,7 @@ use thalweg_core::batch::TimestampType;
 use thalweg_core::compression::Compression;
 use thalweg_core::config::TopicConfig;
 use thalweg_core::metadata::TopicImage;
+use thalweg_core::metadata::mirror::Phase;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_log::LogConfig;
@@ -124,9 +125,14 @@ pub fn log_config(topic: &TopicImage) -> LogConfig {
     let mut config = LogConfig::from(&*topic.config);
     config.is_mirrored = topic.mirror.is_some();
     // A mirror deletes records only when its source has.
-    if topic.unpromoted_mirror().is_some() {
+    if let Some(origin) = topic.unpromoted_mirror() {
         config.retention_ms = None;
         config.retention_bytes = None;
+        // A promotion finds the transactions that it has aborted on the disk.
+        if let (Phase::Promoting { .. }, Some(limits)) = (&origin.phase, &mut config.local_retention) {
+            limits.millis = None;
+            limits.bytes = None;
+        }
     }
     config
 }

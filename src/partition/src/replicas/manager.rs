@@ -357,10 +357,7 @@ impl ReplicaManager {
         }
         let settings = TopicSettings::of(topic);
         let config = match &before {
-            Some(before)
-                if before.image.config == topic.config
-                    && before.image.unpromoted_mirror().is_some() == settings.is_mirror =>
-            {
+            Some(before) if before.image.config == topic.config && before.image.mirror == topic.mirror => {
                 None
             }
             _ => Some(log_config(topic)),
