@@ -140,6 +140,51 @@ pub fn log_config(topic: &TopicImage) -> LogConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thalweg_core::config::Overrides;
+    use thalweg_core::metadata::mirror::TopicMirror;
+    use thalweg_core::{LeaderEpoch, MetadataVersion, TopicId, TopicName};
+
+    fn tiered_mirror(phase: Phase) -> TopicImage {
+        let settings =
+            [("remote.storage.enable", "true"), ("local.retention.ms", "5"), ("retention.ms", "9")];
+        let overrides = Overrides::from(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let origin = TopicMirror {
+            mirror: "m".to_owned(),
+            source: TopicId([2; 16]),
+            can_fence: false,
+            since: Timestamp(0),
+            caught_up_at: Timestamp(0),
+            first_offsets: Vec::new(),
+            fork: None,
+            phase,
+            warnings: Vec::new(),
+        };
+        TopicImage {
+            id: TopicId([1; 16]),
+            name: TopicName::new("t").unwrap(),
+            partitions: Vec::new(),
+            config: Arc::new(TopicConfig::resolve(&overrides).unwrap()),
+            overrides: Arc::new(overrides),
+            internal: false,
+            configured: MetadataVersion(0),
+            awaits_offsets: false,
+            offsets_recovered: MetadataVersion(0),
+            restoring: None,
+            mirror: Some(Arc::new(origin)),
+        }
+    }
+
+    #[test]
+    fn a_mirror_deletes_no_record_by_itself_and_no_local_segment_during_its_promotion() {
+        for (phase, total, local) in [
+            (Phase::Copying, None, Some(5)),
+            (Phase::Promoting { epoch: LeaderEpoch(1_000), is_forced: true }, None, None),
+            (Phase::Released, Some(9), Some(5)),
+        ] {
+            let config = log_config(&tiered_mirror(phase));
+            assert_eq!((config.retention_ms, config.local_retention.unwrap().millis), (total, local));
+        }
+    }
 
     #[test]
     fn timestamps_are_checked_against_both_limits() {
