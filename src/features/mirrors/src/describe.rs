@@ -83,11 +83,12 @@ pub fn topic_of(
 ) -> v1::MirrorTopic {
     let partitions = count(topic.partitions.len());
     let progress = progress.unwrap_or_default();
+    let is_fully_reported = progress.partitions == partitions;
     let mut described = v1::MirrorTopic {
         name: topic.name.to_string(),
         partitions,
-        lag: progress.lag.filter(|_| progress.partitions == partitions),
-        lag_ms: progress.lag_ms.filter(|_| progress.partitions == partitions),
+        lag: progress.lag.filter(|_| is_fully_reported),
+        lag_ms: progress.lag_ms.filter(|_| is_fully_reported),
         warnings: origin.warnings.clone(),
         ..Default::default()
     };

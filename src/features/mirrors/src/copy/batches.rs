@@ -115,7 +115,8 @@ pub fn skip_to(log: &LogEnd, end: Offset, epoch: LeaderEpoch) -> Result<Continua
 /// Checks a batch that the log lacks. Returns what to append in its place, if it must be changed.
 fn check(log: &LogEnd, before: &Continuation, batch: &BatchRef<'_>) -> Result<Option<Bytes>, Unfit> {
     let header = &batch.header;
-    let (base, epoch) = (header.base_offset, header.leader_epoch);
+    let base = header.base_offset;
+    let epoch = header.leader_epoch;
     if !(LeaderEpoch(0)..=log.source_epoch).contains(&epoch) {
         return Err(incompatible(base, "the source has a batch without a valid leader epoch"));
     }

@@ -45,8 +45,10 @@ impl Ends {
         topics: &[Arc<TopicImage>],
         bound: Bound,
     ) -> (Ends, Vec<Problem>) {
-        let (mut ends, mut problems) = (Ends::default(), Vec::new());
-        let (mut ids, mut asked) = (Vec::new(), Vec::new());
+        let mut ends = Ends::default();
+        let mut problems = Vec::new();
+        let mut ids = Vec::new();
+        let mut asked = Vec::new();
         for topic in topics {
             match source_of(topic, view) {
                 Ok(source) => {
@@ -70,7 +72,8 @@ impl Ends {
     /// nothing more will come.
     pub async fn of_mirror(link: Link<'_>, view: &View) -> (Ends, Vec<Problem>) {
         let image = link.image();
-        let (mut topics, mut failed) = (Vec::new(), Vec::new());
+        let mut topics = Vec::new();
+        let mut failed = Vec::new();
         for (topic, origin) in image.topics_of_mirror(link.name) {
             match origin.phase {
                 Phase::Copying | Phase::Failed(_) if is_gone(topic, view) => {}
