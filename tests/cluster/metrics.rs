@@ -4,6 +4,7 @@ mod deliveries;
 mod exposition;
 
 use crate::harness::{Cluster, RunningCommand, Setup, Store, await_group, eventually};
+use crate::mirrors::Site;
 use exposition::{Family, parse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -71,11 +72,20 @@ fn metrics_match_the_docs() {
     cluster.cli(&["produce", "orders", "--delay", "1h"]).input("later\n").run().ok();
     let _kafka = ask_with_kafkas_protocol(&cluster);
 
+    let source = Site::start();
+    source.dev.cli(&["topic", "create", "mirrored", "--partitions", "1"]).run().ok();
+    source.dev.cli(&["produce", "mirrored"]).input("copied\n").run().ok();
+    cluster.cli(&["mirror", "create", "standby", "--from", &source.kafka]).run().ok();
+
     let mut told: BTreeMap<String, Vec<Family>> = BTreeMap::new();
     // The coordinator computes the lag from time to time.
-    eventually("the lag of the group, the queue and the open transaction are exposed", || {
+    eventually("the lag of the group, the queue, the open transaction and the mirror are exposed", || {
         told = scrape_all(&cluster);
-        let awaited = ["thalweg_group_lag_records", "thalweg_topic_undecided_records"];
+        let awaited = [
+            "thalweg_group_lag_records",
+            "thalweg_topic_undecided_records",
+            "thalweg_mirror_offsets_age_seconds",
+        ];
         let is = |name: &str, wanted| {
             told.get(name)
                 .into_iter()
@@ -86,6 +96,7 @@ fn metrics_match_the_docs() {
         let has_queue =
             is("thalweg_queue_dead_records_total", 1.0) && is("thalweg_queue_backlog_records", 1.0);
         (has_queue
+            && is("thalweg_mirror_topics", 1.0)
             && is("thalweg_delayed_records", 1.0)
             && is("thalweg_delayed_limit_ratio", 0.25)
             && awaited.iter().all(|name| told.contains_key(*name)))
