@@ -1,7 +1,7 @@
 //! A source that no longer continues the copy is reported by name, and the copy keeps its records.
 
 use super::{Site, await_copy, await_text, first_topic, numbers, read};
-use crate::harness::{Commands, copy_folder};
+use crate::harness::{Api, Commands, Transactional, copy_folder};
 
 /// A source whose topic `t` has five records, and its complete copy.
 fn start() -> (Site, Site) {
@@ -66,6 +66,10 @@ fn a_source_that_has_replaced_copied_records_stops_the_copy() {
     assert_eq!(first_topic(&copy)["state"], "failed");
     assert_eq!(read(&copy, "t"), numbers(0..5) + "lost\n");
     copy.command("mirror promote m").run().refused(&["its copy has failed"]);
+    let rehearsal = copy.ok("mirror promote m --force --dry-run");
+    assert!(rehearsal.contains("a problem before the promotion: t-0: "), "{rehearsal}");
+    copy.ok("mirror promote m --force");
+    await_text(&copy, "cluster health", "its copy had failed before the promotion");
 }
 
 #[test]
@@ -80,4 +84,23 @@ fn records_that_the_source_has_deleted_before_their_copy_are_named() {
     await_copy(&source, &copy, "t");
     copy.ok("mirror alter m --clear-warnings");
     await_text(&copy, "cluster health", "healthy\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_transaction_whose_outcome_was_deleted_before_its_copy_is_named_and_does_not_block_a_promotion() {
+    let (source, copy) = start();
+    let mut producer = Transactional::open(&Api::connect(&source.dev).await, "a").await;
+    producer.write("t", 0, &["open"]).await.unwrap();
+    await_text(&copy, "consume t --from-beginning --until-end --isolation read_uncommitted", "open");
+    copy.ok("mirror pause m");
+    source.write("t", &numbers(6..10));
+    producer.commit().await.unwrap();
+    await_text(&source, "consume t --from-beginning --until-end --isolation read_committed", "9\n");
+    source.write("t", "kept\n");
+    source.ok("topic trim t --offset 11");
+    copy.ok("mirror resume m");
+    await_text(&copy, "cluster health", "has deleted the outcome of a transaction");
+    copy.ok("mirror promote m");
+    assert_eq!(read(&copy, "t --isolation read_committed"), "kept\n");
 }

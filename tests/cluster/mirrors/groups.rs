@@ -1,6 +1,6 @@
 //! Group offsets follow, and are never ahead of the records.
 
-use super::{Site, await_committed, await_copy, await_text, commit, committed, numbers};
+use super::{Site, await_committed, await_copy, await_text, commit, committed, numbers, start_cluster};
 use crate::harness::{Api, Commands, Transactional, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,6 +72,34 @@ fn m11_a_queue_whose_workers_have_moved_runs_no_job_again() {
     await_copy(&source, &copy, "t");
     await_text(&copy, "queue list", "q");
     assert_eq!(copy.ok("queue work q t --until-end"), "second\n");
-    copy.ok("mirror promote m");
+    assert!(copy.ok("mirror promote m").contains("queue q keeps its own offsets"));
     assert_eq!(copy.ok("queue work q t --until-end"), "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn retention_waits_for_a_queue_in_the_copy_too() {
+    let source = Site::with_topic(&["retention.queues=q", "retention.queues.max.bytes=5000000"]);
+    let copy = source.mirrored();
+    copy.ok("mirror promote m");
+    let described = copy.ok("topic describe t");
+    assert!(
+        described.contains("retention.queues=q") && described.contains("max.bytes=5000000"),
+        "{described}"
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_offsets_grow_old_while_the_source_cannot_tell_them() {
+    let mut source = start_cluster();
+    source.ok("topic create t --partitions 1");
+    commit(&source, "g", 0);
+    let (copy, brokers) = (Site::start(), source.json("broker list"));
+    copy.ok(&format!("mirror create m --from {}", brokers[0]["kafka_endpoints"][0].as_str().unwrap()));
+    await_committed(&copy, "g", 0);
+    source.coordinator(1).kill();
+    eventually("the offsets are old", || {
+        (copy.json("mirror describe m")["offsets_age_ms"].as_i64() > Some(12_000)).then_some(())
+    });
 }

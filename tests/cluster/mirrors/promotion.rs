@@ -128,3 +128,42 @@ fn a_failback_sets_the_divergent_records_aside_and_the_clusters_switch_again() {
     first.ok("cluster set-aside restore t --as divergent");
     assert_eq!(read(&first, "divergent"), "divergent\n");
 }
+
+#[test]
+#[ignore = "slow"]
+fn after_a_failover_each_topic_is_fenced_as_soon_as_that_is_possible() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create moved --partitions 1");
+    source.ok("topic create deleted --partitions 1");
+    source.write("deleted", "record\n");
+    let (copy, third) = (source.mirrored(), Site::start());
+    for topic in ["t", "moved", "deleted"] {
+        await_copy(&source, &copy, topic);
+    }
+    third.ok(&format!("mirror create m --from {} --topic moved", source.kafka));
+    third.ok("mirror promote m");
+    source.ok("topic delete deleted");
+    copy.ok("mirror promote m --force");
+
+    await_text(&source, "topic describe t", "mirror.replaced.by");
+    await_text(&copy, "cluster health", "topic moved: cluster");
+    await_text(&copy, "mirror describe m", "topic deleted is not fenced");
+    source.ok("topic undelete deleted");
+    await_text(&source, "topic describe deleted", "mirror.replaced.by");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_schema_that_is_registered_during_a_switchover_is_copied() {
+    let source = Site::with_topic(&[]);
+    let copy = source.mirrored();
+    let mut open = Transactional::open(&Api::connect(&source.dev).await, "open").await;
+    open.write("t", 0, &["holds up the promotion"]).await.unwrap();
+    let command = copy.command("mirror promote m");
+    let promotion = std::thread::spawn(move || command.run().ok());
+    await_text(&source, "topic describe t", "mirror.replaced.by");
+    source.command("schema register late - --format avro").input(r#""int""#).run().ok();
+    open.commit().await.unwrap();
+    promotion.join().unwrap();
+    assert!(copy.ok("schema list").contains("late"));
+}

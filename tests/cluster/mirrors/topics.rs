@@ -33,9 +33,12 @@ fn new_topics_partitions_and_settings_follow_but_a_deletion_does_not() {
     await_text(&copy, "cluster health", "the source has deleted the topic");
     assert_eq!(read(&copy, "eu.orders").lines().count(), 4);
     copy.ok("mirror promote m --force");
-    eventually("no source is left to fence", || {
-        (copy.command("mirror delete m").run().code == 0).then_some(())
-    });
+    await_text(
+        &copy,
+        "mirror describe m",
+        "topic eu.orders is not fenced, because the source has deleted it",
+    );
+    copy.ok("mirror delete m --force");
 }
 
 #[test]
@@ -85,5 +88,7 @@ fn a_mirror_that_cannot_work_is_not_created() {
     let closed = format!("127.0.0.1:{}", crate::harness::free_ports(1)[0]);
     create(&closed).refused(&[&closed]);
     create(&site.dev.addr().to_string()).refused(&["Kafka's protocol"]);
+    create(&format!("{closed} --topic-config delete.retention.ms=7d"))
+        .refused(&["its own delete.retention.ms"]);
     assert_eq!(site.ok("mirror list"), "no mirrors\n");
 }

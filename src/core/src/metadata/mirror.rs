@@ -35,7 +35,7 @@ pub const MAX_SOURCE_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX - 1_000_000);
 pub const REPLACED_BY: &str = "mirror.replaced.by";
 
 /// The topic settings that follow the source.
-pub const COPIED_SETTINGS: [&str; 24] = [
+pub const COPIED_SETTINGS: [&str; 27] = [
     "cleanup.policy",
     "compression.type",
     "dedup.window.ms",
@@ -56,6 +56,9 @@ pub const COPIED_SETTINGS: [&str; 24] = [
     "min.insync.replicas",
     "retention.bytes",
     "retention.ms",
+    "retention.queues",
+    "retention.queues.max.bytes",
+    "schema.validation.formats",
     "segment.bytes",
     "segment.ms",
     "value.schema.validation",

@@ -86,7 +86,7 @@ pub async fn delete(
     find(&image, &request.name)?;
     if !request.force && must_fence(&image, &request.name) {
         let message = "the mirror has not made its source read-only yet, so both clusters could take writes; wait \
-                       until the source returns, or use --force if it is gone for good";
+                       until the source returns, or use --force if it or its topics are gone for good";
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     mirrors.change(&request.name, MirrorChange::Delete).await?;

@@ -124,7 +124,8 @@ fn configs(given: Overrides) -> Result<Overrides, ApiError> {
     }
     let mut configs = Overrides::new();
     for (key, value) in given {
-        if ["cleanup.policy", REPLACED_BY].contains(&key.as_str()) {
+        // The search for missed tombstones needs the source's values of the first two.
+        if ["cleanup.policy", "delete.retention.ms", REPLACED_BY].contains(&key.as_str()) {
             return Err(refused(format!("a mirror cannot have its own {key}")));
         }
         let value = config::expand_unit(&key, &value);

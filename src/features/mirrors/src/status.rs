@@ -97,11 +97,15 @@ impl Led {
         *known = Some((problem, known.as_ref().map_or_else(Instant::now, |(_, since)| *since)));
     }
 
+    /// Notes that the partition is copied.
+    pub fn end_problem(&self) {
+        self.progress.lock().problem = None;
+    }
+
     /// Notes the bounds that the source had at `asked`, after the batches of that response are appended.
     pub fn note_source(&self, start: Offset, end: Offset, asked: Instant, now: Timestamp) {
         let own_end = self.partition.log().log_end_offset();
         let progress = &mut *self.progress.lock();
-        progress.problem = None;
         if end < Offset::ZERO {
             return;
         }

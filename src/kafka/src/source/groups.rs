@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::{LeaderEpoch, Offset, PartitionId};
 
+/// The first version of DescribeShareGroupOffsets that has the lag. Kafka serves it from 4.2 on.
+const LAG_VERSION: i16 = 1;
+
 /// A group or a queue that the called broker coordinates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
@@ -32,6 +35,9 @@ pub struct GroupOffset {
     pub leader_epoch: LeaderEpoch,
     /// The text that was committed with it.
     pub metadata: String,
+    /// Whether it is a queue that has settled all records of the partition. Kafka then still reports the offset from
+    /// before the last acknowledgement.
+    pub is_drained: bool,
 }
 
 /// The offsets of each group, by its id.
@@ -68,6 +74,7 @@ pub fn group_offsets(groups: &[&str], require_stable: bool) -> Request<Offsets> 
                             offset: Offset(one.committed_offset),
                             leader_epoch: LeaderEpoch(one.committed_leader_epoch),
                             metadata: one.metadata.unwrap_or_default().into_string(),
+                            is_drained: false,
                         });
                     }
                 }
@@ -82,9 +89,13 @@ pub fn group_offsets(groups: &[&str], require_stable: bool) -> Request<Offsets> 
 
 /// DescribeShareGroupOffsets: the first unsettled offsets of these queues.
 pub fn queue_offsets(queues: &[&str]) -> Request<Offsets> {
+    Request { older: Some(Box::new(queue_offsets_in(0, queues))), ..queue_offsets_in(LAG_VERSION, queues) }
+}
+
+fn queue_offsets_in(version: i16, queues: &[&str]) -> Request<Offsets> {
     let groups = queues.iter().map(|id| message!(WantedQueue { group_id: (*id).into(), topics: None }));
     let request = message!(DescribeShareGroupOffsetsRequest { groups: groups.collect() });
-    Request::new(&request, 0, 32 * MIB, |response| {
+    Request::new(&request, version, 32 * MIB, move |response| {
         let results = response.groups.into_iter().map(|queue| {
             let offsets = Code::check(queue.error_code).and_then(|()| {
                 let mut offsets = Vec::new();
@@ -102,6 +113,7 @@ pub fn queue_offsets(queues: &[&str]) -> Request<Offsets> {
                             offset: Offset(one.start_offset),
                             leader_epoch: LeaderEpoch::NONE,
                             metadata: String::new(),
+                            is_drained: version >= LAG_VERSION && one.lag == 0,
                         });
                     }
                 }

@@ -11,9 +11,12 @@ use std::ops::RangeInclusive;
 pub struct Versions(BTreeMap<i16, RangeInclusive<i16>>);
 
 impl Versions {
-    /// Whether the broker serves a request.
-    pub fn serves<T>(&self, request: &Request<T>) -> bool {
-        self.0.get(&request.key).is_some_and(|versions| versions.contains(&request.version))
+    /// The newest version of a request that the broker serves.
+    pub fn served<'a, T>(&self, request: &'a Request<T>) -> Option<&'a Request<T>> {
+        if self.0.get(&request.key)?.contains(&request.version) {
+            return Some(request);
+        }
+        self.served(request.older.as_deref()?)
     }
 }
 

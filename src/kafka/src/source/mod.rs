@@ -1,7 +1,7 @@
 //! The client's side of Kafka's protocol: the requests with which a mirror reads another cluster (ADR 63).
 //!
-//! Each request has one version, which Kafka serves from 3.1 on. A response is outside input: its size and its
-//! lists are limited, and its values are checked before a caller gets them.
+//! Each request has a version that Kafka serves from 3.1 on, or from the first release with that API. A response is
+//! outside input: its size and its lists are limited, and its values are checked before a caller gets them.
 
 mod code;
 mod groups;
@@ -57,6 +57,8 @@ pub struct Request<T> {
     max_response_bytes: usize,
     body: Result<Bytes, WireError>,
     read: ReadResponse<T>,
+    /// The same request for brokers that do not serve this version.
+    older: Option<Box<Request<T>>>,
 }
 
 impl<T> Request<T> {
@@ -77,6 +79,7 @@ impl<T> Request<T> {
             max_response_bytes,
             body: encoded.map(|_| body.freeze()).map_err(|error| WireError(error.to_string())),
             read: Box::new(move |decoder| convert(R::Response::decode(decoder, api_version)?)),
+            older: None,
         }
     }
 
@@ -140,6 +143,7 @@ pub fn shown(text: &str) -> String {
 pub fn check_response(response: &Bytes) -> usize {
     fn is_valid<T>(request: Request<T>, response: &Bytes) -> bool {
         request.decode(0, response.clone()).is_ok()
+            | request.older.is_some_and(|older| is_valid(*older, response))
     }
     let results = [
         is_valid(api_versions(), response),

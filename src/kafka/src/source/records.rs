@@ -48,6 +48,8 @@ pub struct FetchedPartition {
     pub log_start: Offset,
     /// The end of the committed records; negative if the source has not told.
     pub high_watermark: Offset,
+    /// The last stable offset; negative if the source has not told.
+    pub stable_end: Offset,
 }
 
 /// An offset to look up.
@@ -98,6 +100,7 @@ pub fn fetch(
                     batches: one.records.unwrap_or_default(),
                     log_start: Offset(one.log_start_offset),
                     high_watermark: Offset(one.high_watermark),
+                    stable_end: Offset(one.last_stable_offset),
                 });
                 partitions
                     .insert((TopicId(topic.topic_id.to_bytes()), PartitionId(one.partition_index)), fetched);

@@ -1,8 +1,14 @@
 use super::*;
+use kafka_wire::api_versions_response::ApiVersion as ServedApi;
+use kafka_wire::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as QueueGroup,
+    DescribeShareGroupOffsetsResponsePartition as QueuePartition,
+    DescribeShareGroupOffsetsResponseTopic as QueueTopic,
+};
 use kafka_wire::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use kafka_wire::{MetadataRequest, MetadataResponse};
+use kafka_wire::{ApiVersionsResponse, DescribeShareGroupOffsetsResponse, MetadataRequest, MetadataResponse};
 use kafka_wire_core::KafkaEncode;
 use std::time::Duration;
 use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
@@ -19,9 +25,13 @@ fn response(change: impl FnOnce(&mut MetadataResponse)) -> Bytes {
         })],
     });
     change(&mut response);
-    // The correlation id 0, and no tagged fields.
-    let mut bytes = BytesMut::from(&[0; 5][..]);
-    response.encode_into(&mut bytes, ApiVersion::new(12)).unwrap();
+    encoded(&response, 12, 5)
+}
+
+/// The header has the correlation id 0. With 5 bytes, it also has an empty list of tagged fields.
+fn encoded(response: &impl KafkaEncode, version: i16, header_bytes: usize) -> Bytes {
+    let mut bytes = BytesMut::zeroed(header_bytes);
+    response.encode_into(&mut bytes, ApiVersion::new(version)).unwrap();
     bytes.freeze()
 }
 
@@ -92,4 +102,22 @@ fn a_response_that_is_cut_or_too_large_is_refused() {
     for prefix in [(-1_i32).to_be_bytes(), i32::MAX.to_be_bytes(), *b"HTTP", [0x15, 3, 3, 0]] {
         assert!(request.response_len(prefix).is_err(), "{prefix:?}");
     }
+}
+
+#[test]
+fn only_a_source_that_tells_the_lag_of_a_queue_can_say_that_it_is_drained() {
+    let request = queue_offsets(&["jobs"]);
+    let is_drained = |max_version, lag| {
+        let api = message!(ServedApi { api_key: request.key, min_version: 0, max_version });
+        let served = encoded(&message!(ApiVersionsResponse { api_keys: vec![api] }), 0, 4);
+        let request = api_versions().decode(0, served).unwrap().served(&request).unwrap();
+        assert_eq!(request.version, max_version);
+        let partitions = vec![message!(QueuePartition { start_offset: 5, lag })];
+        let topics = vec![message!(QueueTopic { topic_name: "t".into(), partitions })];
+        let groups = vec![message!(QueueGroup { group_id: "jobs".into(), topics })];
+        let response = encoded(&message!(DescribeShareGroupOffsetsResponse { groups }), max_version, 5);
+        request.decode(0, response).unwrap()["jobs"].as_ref().unwrap()[0].is_drained
+    };
+    assert!(is_drained(1, 0));
+    assert!(!is_drained(1, 3) && !is_drained(1, -1) && !is_drained(0, -1));
 }

@@ -232,7 +232,23 @@ impl Slot {
         let log = self.partition().log();
         log.note_leaders_end(log.high_watermark(), || engine.clock.steady());
         self.assigned.led.note_source(fetched.log_start, fetched.high_watermark, asked, engine.clock.now());
+        if self.has_missed_outcome(&fetched) {
+            self.assigned.led.report(Problem::passing(
+                "the source has deleted the outcome of a transaction before it was copied, so readers of committed \
+                 records and the group offsets wait; copy the topic again",
+            ));
+        } else {
+            self.assigned.led.end_problem();
+        }
         Ok(())
+    }
+
+    /// Whether a transaction is still open in the complete copy, although the source has ended and deleted it. The
+    /// copy goes on, because the next marker of the same producer ends it.
+    fn has_missed_outcome(&self, source: &FetchedPartition) -> bool {
+        self.log.end >= source.stable_end
+            && source.stable_end > source.log_start
+            && self.partition().log().first_open_offset().is_some_and(|first| first < source.log_start)
     }
 
     fn continuation(&self, fetched: &FetchedPartition) -> Result<Continuation, Failure> {

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 const GROUPS_PER_REQUEST: usize = 50;
 /// The most memory for the offsets of all groups, in bytes.
 const MAX_OFFSETS_BYTES: usize = 256 << 20;
-/// The most offsets in one commit.
-const OFFSETS_PER_COMMIT: usize = 500;
+/// The most offsets in one commit. With the longest metadata that a source can send, it has less than 4 MiB.
+const OFFSETS_PER_COMMIT: usize = 100;
 /// How many groups commit at the same time.
 const PARALLEL_COMMITS: usize = 32;
 /// The offsets of a group are sent again after this time, in case they have expired here or were lost.
@@ -118,7 +118,8 @@ impl Committer {
         let mut before = std::mem::take(&mut self.sent);
         let mut commits = Vec::new();
         for group in groups {
-            let offsets = Vec::from_iter(group.offsets.iter().filter_map(|offset| within(offset, ends)));
+            let offsets =
+                Vec::from_iter(group.offsets.iter().filter_map(|offset| within(offset, ends, stage)));
             // A queue's offsets do not expire, and a reset would undo the work of its workers here.
             let is_recent = |at: &Instant| group.listed.is_queue || at.elapsed() < REPEAT_INTERVAL;
             match before.remove(&group.listed.id).filter(|(sent, at)| *sent == offsets && is_recent(at)) {
@@ -136,7 +137,7 @@ impl Committer {
                 Ok(()) => _ = self.sent.insert(group.listed.id.clone(), (offsets, Instant::now())),
                 Err(error) if matches!(error.code, ErrorCode::GroupNotEmpty | ErrorCode::OffsetConflict) => {
                     findings.notes.push(format!(
-                        "{} keeps its own offsets, because it runs in this cluster",
+                        "{} keeps its own offsets, because it runs or has come further in this cluster",
                         group.subject()
                     ))
                 }
@@ -148,16 +149,18 @@ impl Committer {
 }
 
 /// An offset as it is committed here. `None` if its partition is not copied.
-fn within(offset: &GroupOffset, ends: &Ends) -> Option<v1::OffsetToCommit> {
+fn within(offset: &GroupOffset, ends: &Ends, stage: MirroredOffsets) -> Option<v1::OffsetToCommit> {
     let topic = ends.0.get(&*offset.topic)?;
     let end = *topic.offsets.get(usize::try_from(offset.partition.get()).ok()?)?;
     // Kafka accepts any offset. One beyond the end would skip the records that are written after a promotion.
     let has_epoch = offset.offset <= end && offset.leader_epoch >= LeaderEpoch(0);
+    // Only the final ends were read before the offsets. The others may include records that a queue has not seen.
+    let is_at_end = offset.is_drained && stage == MirroredOffsets::Final;
     Some(v1::OffsetToCommit {
         topic: offset.topic.to_string(),
         topic_id: topic.id.0.to_vec().into(),
         partition: offset.partition.get(),
-        offset: offset.offset.min(end).get(),
+        offset: if is_at_end { end } else { offset.offset.min(end) }.get(),
         metadata: offset.metadata.clone(),
         leader_epoch: has_epoch.then(|| offset.leader_epoch.get()),
     })
@@ -209,6 +212,9 @@ async fn move_queue(
     };
     for some in Vec::from_iter(offsets.iter().filter(is_due).map(new)).chunks(OFFSETS_PER_COMMIT) {
         own_groups::reset(link, id, v1::GroupKind::Queue, some.to_vec()).await?;
+    }
+    if offsets.iter().any(|one| reached.get(&(&one.topic, one.partition)) > Some(&Some(one.offset))) {
+        return Err(ApiError::new(ErrorCode::OffsetConflict, "the queue has come further here"));
     }
     Ok(())
 }

@@ -93,7 +93,8 @@ async fn pause(begun: Instant, least: Duration) {
 /// Offsets of groups, and the ends that the source's logs had after they were read. When the copy has reached
 /// these ends, it has all that the groups have read, and all that they have written before their commits.
 struct PendingOffsets {
-    read_at: Instant,
+    /// `None` if some groups could not be read. Their offsets then grow older.
+    read_at: Option<Instant>,
     groups: Vec<SourceGroup>,
     ends: Ends,
 }
@@ -132,10 +133,11 @@ async fn follow_topics_and_groups(task: &Task, link: Link<'_>) {
 impl Rounds {
     /// Reads the groups, then the topics, and then their ends. The order matters: see [`PendingOffsets`].
     async fn read(&mut self, task: &Task, link: Link<'_>) -> Result<Findings, Problem> {
-        let read_at = Instant::now();
+        let mut read_at = Some(Instant::now());
         let groups = if self.pending.is_none() {
             let brokers = link.source.view(Some(&[])).await?;
             let (groups, findings) = groups::read(link, &brokers, false).await;
+            read_at = read_at.filter(|_| findings.problems.is_empty());
             publish(task, "groups", findings);
             Some(groups)
         } else {
@@ -164,9 +166,9 @@ impl Rounds {
         let (_, findings) =
             self.committer.commit(link, &pending.groups, &pending.ends, MirroredOffsets::Running).await;
         if let Some(following) = &mut *task.status.following.lock()
-            && findings.problems.iter().all(|problem| problem.is_lasting)
+            && findings.problems.is_empty()
         {
-            following.offsets_read_at = Some(pending.read_at);
+            following.offsets_read_at = pending.read_at.or(following.offsets_read_at);
         }
         publish(task, "commits", findings);
         self.pending = None;

@@ -5,12 +5,13 @@ use super::{Ends, Link};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::wants_topic;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::metadata::features::MIRROR_LEVEL;
 use thalweg_core::metadata::mirror::{Phase, Promotion, REPLACED_BY, Successor, TopicChange};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
 use thalweg_core::{Offset, Timestamp};
-use thalweg_kafka::source::{self as wire, Bound};
+use thalweg_kafka::source::{self as wire, Bound, Code};
 
 /// The most topics that one request fences.
 const FENCES_PER_REQUEST: usize = 200;
@@ -49,16 +50,27 @@ pub fn must_fence(image: &MetadataImage, mirror: &str) -> bool {
 pub async fn watch(link: Link<'_>, view: &View) -> Findings {
     let mut findings = Findings::default();
     let mut topics = watched(&link.image(), link.name);
-    // A deleted topic takes no writes either.
-    let gone = topics.iter().filter(|topic| can_fence(topic) && is_gone(topic, view));
-    let changes = gone.map(|topic| (topic.id, TopicChange::SourceFenced)).collect();
-    findings.ok(link.mirrors.change_topics(link.name, changes).await.map_err(Problem::from));
+    let image = link.image();
+    let mirror = image.mirrors().get(link.name).filter(|mirror| mirror.is_promoted);
+    // A topic that is gone stays watched, because an undelete or a restore can bring it back.
+    for topic in topics.iter().filter(|topic| can_fence(topic) && is_gone(topic, view)) {
+        let has_another = view.topic(topic.name.as_str()).is_some();
+        let what = if has_another { "has another topic with this name" } else { "has deleted it" };
+        let message = format!("topic {} is not fenced, because the source {what}", topic.name);
+        // Only a mirror that has ended can be deleted, which ends the problem.
+        if has_another && mirror.is_some() {
+            findings.problems.push(Problem::lasting(message));
+        } else {
+            findings.notes.push(message);
+        }
+    }
     topics.retain(|topic| source_of(topic, view).is_ok());
     let (fenceable, others): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| can_fence(topic));
     if !fenceable.is_empty() {
-        findings.ok(fence_late(link, view, &fenceable)
-            .await
-            .map_err(|problem| problem.about("the source is not fenced")));
+        let problems = fence_late(link, view, fenceable).await.unwrap_or_else(|problem| vec![problem]);
+        findings
+            .problems
+            .extend(problems.into_iter().map(|problem| problem.about("the source is not fenced")));
     }
     let (ends, _) = Ends::read(link, view, &others, Bound::End).await;
     for topic in &others {
@@ -66,8 +78,7 @@ pub async fn watch(link: Link<'_>, view: &View) -> Findings {
             findings.problems.push(Problem::lasting(format!("topic {}: {text}", topic.name)));
         }
     }
-    let image = link.image();
-    if let Some(mirror) = image.mirrors().get(link.name).filter(|mirror| mirror.is_promoted) {
+    if let Some(mirror) = mirror {
         for (name, _) in
             view.metadata.topics.iter().filter(|(_, topic)| topic.as_ref().is_ok_and(|one| !one.is_internal))
         {
@@ -82,11 +93,17 @@ pub async fn watch(link: Link<'_>, view: &View) -> Findings {
     findings
 }
 
-/// Fences the sources of a forced failover, and stores how many records they have taken.
-async fn fence_late(link: Link<'_>, view: &View, topics: &[Arc<TopicImage>]) -> Result<(), Problem> {
+/// Fences the sources of a forced failover, and stores how many records they have taken. Returns the problems of
+/// the topics that are left.
+async fn fence_late(
+    link: Link<'_>,
+    view: &View,
+    mut topics: Vec<Arc<TopicImage>>,
+) -> Result<Vec<Problem>, Problem> {
     let since = |topic: &TopicImage| promotion(topic).map_or(Timestamp(0), |promotion| promotion.at);
-    let fenced = fence(link, view, topics, since, false).await?;
-    let (ends, problems) = Ends::read(link, &fenced, topics, Bound::End).await;
+    let fenced = fence(link, view, &topics, since, false).await?;
+    topics.retain(|topic| !fenced.failures.contains_key(topic.name.as_str()));
+    let (ends, problems) = Ends::read(link, &fenced.view, &topics, Bound::End).await;
     let mut changes = Vec::new();
     for topic in topics.iter().filter(|topic| ends.0.contains_key(topic.name.as_str())) {
         let warning =
@@ -95,7 +112,7 @@ async fn fence_late(link: Link<'_>, view: &View, topics: &[Arc<TopicImage>]) -> 
         changes.push((topic.id, TopicChange::SourceFenced));
     }
     link.mirrors.change_topics(link.name, changes).await?;
-    problems.into_iter().next().map_or(Ok(()), Err)
+    Ok(fenced.failures.into_values().chain(problems).collect())
 }
 
 /// Says how much the source has beyond the copy, if anything.
@@ -110,28 +127,48 @@ fn left_behind(topic: &TopicImage, ends: &Ends) -> Option<String> {
     (more > 0).then(|| format!("the source has {more} offsets that were not copied before the promotion"))
 }
 
-/// Makes the sources of these topics read-only. `since` tells from when on a topic may have taken writes.
-///
-/// The result has their new leader epochs. A leader that answers in such an epoch takes no more writes.
+/// The result of [`fence`].
+pub struct Fenced {
+    /// The metadata with the new leader epochs. A leader that answers in such an epoch takes no more writes.
+    view: View,
+    /// Why some topics are not fenced, by their names.
+    failures: BTreeMap<String, Problem>,
+}
+
+impl Fenced {
+    /// The metadata, if all topics are fenced.
+    pub fn into_whole(self) -> Result<View, Problem> {
+        Findings { problems: self.failures.into_values().collect(), notes: Vec::new() }.into_notes()?;
+        Ok(self.view)
+    }
+}
+
+/// Makes the sources of these topics read-only, as far as that is possible. `since` tells from when on a topic may
+/// have taken writes.
 pub async fn fence(
     link: Link<'_>,
     view: &View,
     topics: &[Arc<TopicImage>],
     since: impl Fn(&TopicImage) -> Timestamp,
     is_dry_run: bool,
-) -> Result<View, Problem> {
+) -> Result<Fenced, Problem> {
     let cluster = link.image().cluster_id().map(|id| id.0.to_string()).unwrap_or_default();
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+    let mut failures = BTreeMap::new();
+    let mut fail = |name: &str, problem: Problem| {
+        failures.entry(name.to_owned()).or_insert_with(|| problem.about(format_args!("topic {name}")));
+    };
     let mut values = Vec::new();
-    for (topic, settings) in topics.iter().zip(read_settings(link, view, &names).await) {
-        match Successor::parse(settings?.replaced_by()) {
-            Some(known) if known.topic == topic.id => {}
-            // A copy that was set aside has fenced it earlier.
-            Some(known) if known.cluster != cluster => {
-                let message = format!("cluster {} has replaced topic {} already", known.cluster, topic.name);
-                return Err(Problem::lasting(message));
+    for (topic, successor) in topics.iter().zip(read_successors(link, view, &names).await) {
+        match successor {
+            Err(problem) => fail(topic.name.as_str(), problem),
+            Ok(Some(known)) if known.topic == topic.id => {}
+            // If it names this cluster, a copy that was set aside has fenced it.
+            Ok(Some(known)) if known.cluster != cluster => {
+                let message = format!("cluster {} has replaced it already", known.cluster);
+                fail(topic.name.as_str(), Problem::lasting(message));
             }
-            _ => {
+            Ok(_) => {
                 let successor = Successor { cluster: cluster.clone(), topic: topic.id, since: since(topic) };
                 values.push((topic.name.as_str(), successor.to_string()));
             }
@@ -141,28 +178,43 @@ pub async fn fence(
         let mut response =
             link.source.call(&view.address, &wire::set_configs(REPLACED_BY, some, is_dry_run)).await?;
         for (name, value) in some {
-            let result =
-                response.remove(*name).ok_or_else(|| Problem::passing("the source has not answered"))?;
-            result.map_err(|code| {
-                let by_hand = format!("thalweg topic alter {name} --config {REPLACED_BY}={value}");
-                let message = format!(
-                    "topic {name}: {code}. The source needs feature level {MIRROR_LEVEL}, and the mirror's user needs \
-                     alter-configs. Or run there: {by_hand}"
-                );
-                Problem { message, is_lasting: code.is_denial() || code.is_refused_setting() }
-            })?;
+            match response.remove(*name) {
+                Some(Ok(())) => {}
+                Some(Err(code)) => fail(name, refusal(name, value, code)),
+                None => fail(name, Problem::passing("the source has not answered")),
+            }
         }
     }
-    // Only a broker that shows the setting is sure to have the new epochs.
-    for (topic, settings) in topics.iter().zip(read_settings(link, view, &names).await) {
-        if !is_dry_run
-            && Successor::parse(settings?.replaced_by()).is_none_or(|known| known.topic != topic.id)
-        {
-            return Err(Problem::passing(format!(
-                "the source does not show yet that topic {} is fenced",
-                topic.name
-            )));
+    if !is_dry_run {
+        // Only a broker that shows the setting is sure to have the new epochs.
+        for (topic, successor) in topics.iter().zip(read_successors(link, view, &names).await) {
+            match successor {
+                Ok(Some(known)) if known.topic == topic.id => {}
+                Ok(_) => {
+                    fail(topic.name.as_str(), Problem::passing("the source does not show its fence yet"))
+                }
+                Err(problem) => fail(topic.name.as_str(), problem),
+            }
         }
     }
-    link.source.view_at(&view.address, Some(&names)).await
+    Ok(Fenced { view: link.source.view_at(&view.address, Some(&names)).await?, failures })
+}
+
+/// What has replaced each of these topics at the source.
+async fn read_successors(
+    link: Link<'_>,
+    view: &View,
+    names: &[&str],
+) -> Vec<Result<Option<Successor>, Problem>> {
+    let all = read_settings(link, view, names).await;
+    all.into_iter().map(|settings| Ok(Successor::parse(settings?.replaced_by()))).collect()
+}
+
+/// Says what to do if the source refuses to give a topic's fence this value.
+fn refusal(name: &str, value: &str, code: Code) -> Problem {
+    let message = format!(
+        "{code}. The source needs feature level {MIRROR_LEVEL}, and the mirror's user needs alter-configs. Or run \
+         there: thalweg topic alter {name} --config {REPLACED_BY}={value}"
+    );
+    Problem { message, is_lasting: code.is_denial() || code.is_refused_setting() }
 }

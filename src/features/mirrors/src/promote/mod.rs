@@ -67,14 +67,19 @@ pub async fn promote(
         Err(problem) => response.waiting_for = problem.message,
     }
 
+    let is_complete = response.waiting_for.is_empty() && !request.force && !request.dry_run;
     let image = link.image();
     let mut progress =
         BTreeMap::from_iter(before.topics.into_iter().map(|topic| (topic.name.clone(), topic)));
     for (topic, origin) in image.topics_of_mirror(&request.name).filter(|(topic, _)| selection.has(topic)) {
-        response.topics.push(describe::topic_of(mirror, topic, origin, progress.remove(topic.name.as_str())));
-    }
-    if response.waiting_for.is_empty() && !request.force && !request.dry_run {
-        response.topics.iter_mut().for_each(|topic| topic.lag = Some(0));
+        let before = progress.remove(topic.name.as_str());
+        // An earlier promotion may have been forced.
+        let was_promoted = before.as_ref().is_some_and(|topic| topic.state() == v1::MirrorState::Promoted);
+        let mut described = describe::topic_of(mirror, topic, origin, before);
+        if is_complete && !was_promoted {
+            described.lag = Some(0);
+        }
+        response.topics.push(described);
     }
     response.notes.push(what_stays_behind(link, &image));
     Ok(v1::PromoteMirrorResponse { notes: shortened(response.notes), ..response })
@@ -89,7 +94,11 @@ impl Selection<'_> {
     }
 
     fn has(&self, topic: &TopicImage) -> bool {
-        self.is_all() || self.0.contains(topic.name.as_str())
+        self.has_name(topic.name.as_str())
+    }
+
+    fn has_name(&self, name: &str) -> bool {
+        self.is_all() || self.0.contains(name)
     }
 
     /// Those of the topics that are not promoted yet.
@@ -130,6 +139,11 @@ async fn forced(
         None => "the age of the group offsets is not known; groups read later records again".to_owned(),
     });
     response.notes.extend(before.notes.iter().cloned());
+    // The mirror ends, and so do its reports of what it has not copied.
+    let of_topics = before.topics.iter().filter(|topic| selection.has_name(&topic.name));
+    let problems = before.problems.iter().chain(of_topics.map(|topic| &topic.problem));
+    let problems = problems.filter(|problem| !problem.is_empty());
+    response.notes.extend(problems.map(|problem| format!("a problem before the promotion: {problem}")));
     if is_dry_run {
         return Ok(());
     }

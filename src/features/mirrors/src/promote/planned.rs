@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!   catch up ─► fence the source, or see that it is quiet ─► wait for its transactions and its last records
-//!            ─► stop the copy ─► compare the logs ─► commit the final offsets ─► see that the source has not moved
-//!            ─► let clients write
+//!            ─► stop the copy ─► compare the logs ─► copy the last schemas, commit the final offsets
+//!            ─► see that the source has not moved ─► let clients write
 //! ```
 
 use super::{Closed, POLL_INTERVAL, Selection, WAIT_TIME, change_all, close, finish};
 use crate::count;
 use crate::follow::groups::{self, Committer, SourceGroup};
-use crate::follow::promoted::{can_fence, fence};
+use crate::follow::promoted::{Fenced, can_fence, fence};
 use crate::follow::{self, Ends, Link, schemas, topics};
 use crate::problem::Problem;
 use crate::source::{View, positions};
@@ -20,7 +20,7 @@ use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::TopicImage;
 use thalweg_core::metadata::mirror::{Phase, TopicChange};
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_kafka::source::{self as wire, Bound};
+use thalweg_kafka::source::{self as wire, Bound, GroupOffset};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -36,6 +36,7 @@ pub(super) async fn promote(
 ) -> Result<(), Problem> {
     check_states(link, &selection.unpromoted(link))?;
     let view = topics::view_all(link).await?;
+    let mut schemas = schemas::Reader::default();
     if !is_dry_run {
         // An earlier attempt may have stopped the copy, and the source may have moved since.
         let mut stopped = selection.unpromoted(link);
@@ -46,7 +47,7 @@ pub(super) async fn promote(
             // These are about other topics.
             findings.problems.retain(|problem| !problem.is_lasting);
         }
-        findings.extend(follow::copy_the_rest(link, &view, &mut schemas::Reader::default()).await);
+        findings.extend(follow::copy_the_rest(link, &view, &mut schemas).await);
         response.notes.extend(findings.into_notes()?);
     }
     let topics = selection.unpromoted(link);
@@ -88,7 +89,7 @@ pub(super) async fn promote(
     let ends = wait_for_transactions(link, &view, &topics).await?;
     wait_for_copy(link, &ends).await?;
     change_all(link, &topics, TopicChange::Stop { is_forced: false }).await?;
-    let completed = complete(link, &view, &selection.unpromoted(link), &ends, response).await;
+    let completed = complete(link, &view, &selection.unpromoted(link), &ends, &mut schemas, response).await;
     let completed = async { finish(link, completed?, at, true).await }.await;
     if completed.is_err() {
         // If this fails too, the topics stay read-only, and the next call resumes them.
@@ -125,10 +126,9 @@ async fn fence_all(
 ) -> Result<View, Problem> {
     if !topics.is_empty() {
         let now = link.mirrors.engine.clock.now();
-        let fenced = fence(link, &view, topics, |_| now, is_dry_run).await;
-        view.metadata
-            .topics
-            .extend(fenced.map_err(|problem| problem.about("the source cannot be fenced"))?.metadata.topics);
+        let fenced = fence(link, &view, topics, |_| now, is_dry_run).await.and_then(Fenced::into_whole);
+        let fenced = fenced.map_err(|problem| problem.about("the source cannot be fenced"))?;
+        view.metadata.topics.extend(fenced.metadata.topics);
     }
     Ok(view)
 }
@@ -202,26 +202,34 @@ async fn complete(
     view: &View,
     topics: &[Arc<TopicImage>],
     ends: &Ends,
+    schemas: &mut schemas::Reader,
     response: &mut v1::PromoteMirrorResponse,
 ) -> Result<Closed, Problem> {
     let (closed, result) = close(link, topics, false).await;
     result?;
+    if link.spec.copies_schemas {
+        // The last records may have schemas that were registered during the promotion.
+        schemas.copy(link, view).await.map_err(|problem| problem.about("schemas"))?.into_notes()?;
+    }
     let (groups, findings) = groups::read(link, view, true).await;
     response.notes.extend(findings.into_notes()?);
     let (group_count, findings) =
         Committer::default().commit(link, &groups, ends, MirroredOffsets::Final).await;
     response.notes.extend(findings.into_notes()?);
     response.notes.extend(still_running(&groups, ends));
-    if groups.iter().any(|group| group.listed.is_queue && reads_any(group, ends)) {
-        let note = "queues continue at the start offsets that the source reports; finished jobs after them run again";
-        response.notes.push(note.to_owned());
-    }
+    response.notes.extend(undrained_queues(&groups, ends));
     response.group_count = count(group_count);
 
     // New metadata, because a topic may have got partitions.
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()).chain([OFFSETS_TOPIC]));
     let view = link.source.view_at(&view.address, Some(&names)).await?;
     check_all_groups_listed(link, &view, &groups).await?;
+    let is_hidden = matches!(view.metadata.topics.get(OFFSETS_TOPIC), Some(Err(code)) if code.is_denial());
+    if is_hidden && !topics.iter().any(|topic| can_fence(topic)) {
+        response.notes.push(format!(
+            "groups without a coordinator would have old offsets; the mirror's user may not describe {OFFSETS_TOPIC} to check that"
+        ));
+    }
     check_unmoved(ends, &read_ends(link, &view, topics, Bound::End).await?)?;
     compare_logs(link, &view, ends, &closed).await?;
     // Only a transaction whose marker has expired at the source can be open here.
@@ -248,6 +256,11 @@ async fn check_all_groups_listed(link: Link<'_>, view: &View, groups: &[SourceGr
 fn check_ends(ends: &Ends, closed: &Closed) -> Result<(), Problem> {
     for (name, topic) in &ends.0 {
         let own = closed.get(&topic.id).into_iter().flatten().map(|partition| Offset(partition.end));
+        // The source has lost records, or an earlier attempt has aborted a transaction here.
+        if own.clone().zip(&topic.offsets).any(|(own, end)| own > *end) {
+            let message = format!("topic {name} is longer than its source; copy it again, or use --force");
+            return Err(Problem::lasting(message));
+        }
         if !own.eq(topic.offsets.iter().copied()) {
             return Err(Problem::passing(format!("topic {name} does not end where its source does")));
         }
@@ -285,5 +298,19 @@ fn still_running(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
     let running = groups.iter().filter(|group| group.listed.has_members && reads_any(group, ends));
     running
         .map(|group| format!("{} still runs at the source; its later commits stay there", group.subject()))
+        .collect()
+}
+
+/// A note for each queue that may have finished jobs after its first unfinished one.
+fn undrained_queues(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
+    let has_jobs = |offset: &GroupOffset| !offset.is_drained && ends.0.contains_key(&*offset.topic);
+    let queues = groups.iter().filter(|group| group.listed.is_queue && group.offsets.iter().any(has_jobs));
+    queues
+        .map(|queue| {
+            format!(
+                "{} continues at the source's start offsets; finished jobs after them run again",
+                queue.subject()
+            )
+        })
         .collect()
 }

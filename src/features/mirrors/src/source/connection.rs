@@ -80,13 +80,14 @@ impl Connection {
 
     /// Sends a request, and waits for its response.
     pub async fn call<T>(&mut self, request: &Request<T>) -> Result<T, Problem> {
-        if self.versions.as_ref().is_some_and(|versions| !versions.serves(request)) {
+        let Some(request) = self.versions.as_ref().map_or(Some(request), |versions| versions.served(request))
+        else {
             return Err(Problem::lasting(format!(
                 "{} does not serve the needed version of {}; a mirror needs Kafka 3.1 or later",
                 self.address,
                 request.name()
             )));
-        }
+        };
         let response = within(CALL_TIME, self.exchange(request)).await;
         self.used_at = Instant::now();
         response.map_err(|error| {

@@ -202,7 +202,12 @@ fn stop(
         }
     };
     put_changes(image, vec![with_epochs(topic, |_, own| own.max(epoch))]);
-    set_phase(image, topic, Phase::Promoting { epoch, is_forced });
+    update_origin(image, topic, |origin| {
+        if let Phase::Failed(reason) = phase {
+            warn(origin, &format!("its copy had failed before the promotion: {reason}"));
+        }
+        origin.phase = Phase::Promoting { epoch, is_forced };
+    });
     Ok(())
 }
 
