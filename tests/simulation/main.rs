@@ -210,6 +210,13 @@ fn a_failover_and_a_failback_show_no_anomaly() {
     run_mirror(Takeover::Forced, 3);
 }
 
+/// This seed has restored controllers.
+#[test]
+#[ignore = "slow"]
+fn a_repaired_mirror_shows_no_anomaly() {
+    run_mirror(Takeover::AfterRepairs, 4);
+}
+
 /// The same seed must give the same run, including every network segment and log line.
 #[test]
 #[ignore = "long: needs a release build"]

@@ -11,7 +11,7 @@ use crate::checker::{History, Outcome as SendOutcome, Promise, SiteEvents};
 use crate::cluster::{Cluster, TICK};
 use crate::dice::Dice;
 use crate::nemesis::Nemesis;
-use crate::plan::{Outcome, Plan, Takeover};
+use crate::plan::{Outcome, Plan, Profile, Takeover};
 use crate::run::compare_replicas;
 use crate::run_state::{Phase, RunState};
 use crate::workload::mirrors::{self, Role, Site, Sites};
@@ -76,7 +76,7 @@ pub fn drive(plan: &Plan, takeover: Takeover) -> Outcome {
         }
     }
     sites.events.borrow_mut().ends = standby.copied_ends();
-    let mut outcome = check(&sites);
+    let mut outcome = check(&sites, takeover);
     if run_state.phase() == Phase::Done {
         anomalies.extend(compare_replicas(&mut source, &at_source, &mut now));
         anomalies.extend(compare_replicas(&mut standby, &at_standby, &mut now));
@@ -100,23 +100,30 @@ fn add_clients(
         kafka: cluster.kafka_addresses(),
     };
     let sites = Rc::new(Sites::new(
-        site(source, RunState::new(dice.fork(), Vec::new(), false)),
+        site(source, RunState::new(dice.fork(), plan.side_topics(), false)),
         site(standby, RunState::of_second_cluster(dice.fork())),
     ));
     // After a failback, divergent records could be only in the source's object store, where the checker does not look.
-    sites.source.run_state.uses_store.set(plan.tier && takeover == Takeover::Planned);
+    sites.source.run_state.uses_store.set(plan.tier && takeover != Takeover::Forced);
     sites.standby.run_state.uses_store.set(plan.tier);
     for index in 1..=mirrors::CLIENTS {
         let work = |role| mirrors::work(Rc::clone(&sites), role, index);
         source.add_client(&format!("source-client-{index}"), |_| work(Role::Source));
-        standby.add_client(&format!("standby-client-{index}"), |_| work(Role::Standby));
+        // A repair replaces the standby's topics, and the checker of its clients could not follow that.
+        if takeover != Takeover::AfterRepairs {
+            standby.add_client(&format!("standby-client-{index}"), |_| work(Role::Standby));
+        }
+    }
+    if takeover == Takeover::AfterRepairs {
+        let restores = plan.profile == Profile::Restores;
+        source.add_client("source-operator", |_| mirrors::change_source(Rc::clone(&sites), restores));
     }
     standby.add_client("operator", |_| mirrors::operate(Rc::clone(&sites), takeover, plan.faults_for));
     sites
 }
 
 /// Checks and counts the recorded events.
-fn check(sites: &Sites) -> Outcome {
+fn check(sites: &Sites, takeover: Takeover) -> Outcome {
     let states = [&sites.source.run_state, &sites.standby.run_state];
     let histories = states.map(|state| state.history.borrow());
     let transactions = states.map(|state| state.transactions.borrow());
@@ -124,6 +131,10 @@ fn check(sites: &Sites) -> Outcome {
     trace::add(&format!("{histories:?}{transactions:?}{events:?}"));
     let of_site = |at: usize| SiteEvents { history: &histories[at], transactions: &transactions[at] };
     let sum = |count: fn(&History) -> usize| (count(&histories[0]) + count(&histories[1])) as u64;
+    let anomalies = match takeover {
+        Takeover::Planned | Takeover::Forced => events.check(of_site(0), of_site(1)),
+        Takeover::AfterRepairs => events.repaired.check(),
+    };
     Outcome {
         sent: sum(|history| history.sends.len()),
         acknowledged: sum(|history| {
@@ -133,7 +144,7 @@ fn check(sites: &Sites) -> Outcome {
         read: sum(|history| history.polls.iter().map(|poll| poll.records.len()).sum()),
         commits: events.commits.iter().filter(|commit| commit.acked.is_some()).count() as u64,
         transactions: transactions.iter().map(|one| one.commits() as u64).sum(),
-        anomalies: events.check(of_site(0), of_site(1)).iter().map(ToString::to_string).collect(),
+        anomalies: anomalies.iter().map(ToString::to_string).collect(),
         ..Outcome::default()
     }
 }

@@ -65,6 +65,25 @@ pub enum Takeover {
     Planned,
     /// A forced failover while the clusters are disconnected, and then a failback.
     Forced,
+    /// A planned promotion after the faults. Until then, the operator repairs the mirror: the source loses records
+    /// and replaces a topic, and both clusters may lose their metadata.
+    AfterRepairs,
+}
+
+impl Takeover {
+    const ALL: [Takeover; 3] = [Takeover::Planned, Takeover::Forced, Takeover::AfterRepairs];
+
+    fn named(name: &str) -> Option<Takeover> {
+        Takeover::ALL.into_iter().find(|takeover| takeover.name() == name)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Takeover::Planned => "planned",
+            Takeover::Forced => "forced",
+            Takeover::AfterRepairs => "after-repairs",
+        }
+    }
 }
 
 /// The plan of one run. Equal plans give identical runs.
@@ -172,12 +191,15 @@ impl Plan {
     }
 
     /// Returns this plan with two clusters and a mirror, and with the workload for these. The seed selects the
-    /// takeover. Controllers are never restored, because a restored topic no longer belongs to its mirror.
+    /// takeover.
     pub fn with_mirror(self) -> Plan {
-        let is_planned = (self.seed + self.seed / 6).is_multiple_of(2);
+        let takeover = match self.seed {
+            seed if self.profile == Profile::Restores || seed.is_multiple_of(5) => Takeover::AfterRepairs,
+            seed if (seed + seed / 6).is_multiple_of(2) => Takeover::Planned,
+            _ => Takeover::Forced,
+        };
         Plan {
-            mirror: Some(if is_planned { Takeover::Planned } else { Takeover::Forced }),
-            profile: if self.profile == Profile::Restores { Profile::Mixed } else { self.profile },
+            mirror: Some(takeover),
             transactions: true,
             kafka: true,
             groups: false,
@@ -209,7 +231,8 @@ impl Plan {
     pub fn side_topics(&self) -> Vec<Topic> {
         let unclean = self.kinds.contains(&FaultKind::UncleanElection).then_some(UNCLEAN);
         let passing = self.deletes_topics().then_some(PASSING);
-        unclean.into_iter().chain(passing).filter(|_| self.transactions && self.mirror.is_none()).collect()
+        let are_used = self.transactions && matches!(self.mirror, None | Some(Takeover::AfterRepairs));
+        unclean.into_iter().chain(passing).filter(|_| are_used).collect()
     }
 
     /// Encodes the plan as one line, for a child process.
@@ -239,7 +262,7 @@ impl Plan {
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
             "queues": queues, "schemas": schemas, "delays": delays, "kafka": kafka, "tier": tier,
-            "backups": backups, "is_planned": mirror.map(|takeover| takeover == Takeover::Planned),
+            "backups": backups, "mirror": mirror.map(Takeover::name),
             "planted": planted, "safeguards_disabled": safeguards_disabled, "trace_network": trace_network,
         })
         .to_string()
@@ -267,9 +290,7 @@ impl Plan {
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
             backups: value["backups"].as_bool()?,
-            mirror: value["is_planned"]
-                .as_bool()
-                .map(|is_planned| if is_planned { Takeover::Planned } else { Takeover::Forced }),
+            mirror: value["mirror"].as_str().and_then(Takeover::named),
             planted: value["planted"].as_str().map(str::to_owned),
             safeguards_disabled: value["safeguards_disabled"].as_bool()?,
             trace_network: value["trace_network"].as_bool()?,

@@ -12,6 +12,7 @@
 use super::anomaly::{Anomaly, Kind};
 use super::check::check;
 use super::history::{At, Drain, History, Outcome, Partition, Poll, Send, Value};
+use super::repaired_mirror::RepairedMirror;
 use super::transactions::{End, Readings, Transaction, Transactions};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,6 +92,8 @@ pub struct Mirror {
     pub set_aside: BTreeSet<(Partition, i64, Value)>,
     /// The source's committed offsets after the failback. The group has read nothing at the standby.
     pub offsets_after_failback: BTreeMap<Partition, i64>,
+    /// What both clusters have in the end, if the mirror was promoted after repairs. It has its own check.
+    pub repaired: RepairedMirror,
 }
 
 impl Mirror {

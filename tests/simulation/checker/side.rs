@@ -11,7 +11,7 @@ use super::transactions::TransactionId;
 use std::collections::BTreeMap;
 
 /// The anomalies name their partition in the text.
-const NO_PARTITION: Partition = Partition(u32::MAX);
+pub(super) const NO_PARTITION: Partition = Partition(u32::MAX);
 
 /// The recorded events of the side topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,8 +2,10 @@
 //! writes also arrive at topics that are read-only. One more client commits offsets at the source.
 
 mod operator;
+mod repairs;
 
 pub use operator::operate;
+pub use repairs::change_source;
 
 use super::api::{Api, call};
 use super::produce;

@@ -18,18 +18,18 @@ use thalweg_proto::{ApiError, v1};
 use tokio::time::sleep;
 
 /// The name of the mirror in both directions.
-const MIRROR: &str = "link";
+pub(super) const MIRROR: &str = "link";
 /// How long a broker may hold a call in which it talks to the other cluster.
-const HELD: Duration = Duration::from_secs(25);
+pub(super) const HELD: Duration = Duration::from_secs(25);
 /// The time between two steps of a failover.
 const STEP_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(8));
 /// How long the clients continue after the faults and the takeover have ended.
 const HEALED_FOR: Duration = Duration::from_secs(10);
 
-struct Operator {
-    sites: Rc<Sites>,
-    source: Api,
-    standby: Api,
+pub(super) struct Operator {
+    pub sites: Rc<Sites>,
+    pub source: Api,
+    pub standby: Api,
 }
 
 /// Runs all steps. The standby enters [`Phase::Done`] after the last one.
@@ -40,17 +40,25 @@ pub async fn operate(sites: Rc<Sites>, takeover: Takeover, faults_for: Duration)
     let mut dice = run_state.dice();
     operator.set_up().await;
     run_state.enter(Phase::Faults);
-    sleep(dice.time(faults_for / 4, faults_for * 2 / 3)).await;
+    let delay = dice.time(faults_for / 4, faults_for * 2 / 3);
     match takeover {
         Takeover::Planned => {
+            sleep(delay).await;
             operator.promote(false).await;
             operator.wait_for_fence().await;
         }
-        Takeover::Forced => operator.fail_over_and_back(&mut dice).await,
+        Takeover::Forced => {
+            sleep(delay).await;
+            operator.fail_over_and_back(&mut dice).await;
+        }
+        Takeover::AfterRepairs => operator.repair_until_healed(&mut dice).await,
     }
     run_state.reached(Phase::Healed).await;
     sleep(HEALED_FOR).await;
-    operator.finish(takeover).await;
+    match takeover {
+        Takeover::Planned | Takeover::Forced => operator.finish(takeover).await,
+        Takeover::AfterRepairs => operator.promote_and_compare().await,
+    }
     run_state.enter(Phase::Done);
 }
 
@@ -62,17 +70,22 @@ impl Operator {
         create_topics(run_state, bootstrap, bootstrap.len(), true).await;
         run_state.enter(Phase::Faults);
         sleep(STEP_PAUSE.0).await;
-        let mut request = mirror_of(&self.sites.source);
-        if self.sites.standby.run_state.uses_store.get() {
-            let configs = TIERED.map(|(key, value)| (key.to_owned(), value.to_owned()));
-            request.settings = Some(v1::MirrorSettings { configs: configs.into(), ..Default::default() });
-        }
-        self.create(&self.standby, request).await;
+        self.create(&self.standby, self.mirror_of_source()).await;
         self.until("the first copied offset", &self.standby, async |api| {
             let offsets = api.offsets(GROUP, None).await.map_err(text)?;
             require(!offsets.is_empty(), "the group has none")
         })
         .await;
+    }
+
+    /// The request for the standby's mirror.
+    pub fn mirror_of_source(&self) -> v1::CreateMirrorRequest {
+        let mut request = mirror_of(&self.sites.source);
+        if self.sites.standby.run_state.uses_store.get() {
+            let configs = TIERED.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            request.settings = Some(v1::MirrorSettings { configs: configs.into(), ..Default::default() });
+        }
+        request
     }
 
     async fn create(&self, at: &Api, request: v1::CreateMirrorRequest) {
@@ -104,7 +117,7 @@ impl Operator {
         events.borrow_mut().final_offsets = Some(offsets);
     }
 
-    async fn offsets(&self, at: &Api) -> BTreeMap<Partition, i64> {
+    pub async fn offsets(&self, at: &Api) -> BTreeMap<Partition, i64> {
         self.until("the group's offsets", at, async |api| api.offsets(GROUP, None).await.map_err(text)).await
     }
 
@@ -148,13 +161,7 @@ impl Operator {
             })
             .await;
         }
-        for site in [source, standby] {
-            site.run_state.enter(Phase::Finish);
-        }
-        self.sites.waits_for.replace("the producers".to_owned());
-        while source.run_state.working.get() + standby.run_state.working.get() > 0 {
-            sleep(PAUSE).await;
-        }
+        self.stop_producers().await;
         self.read_all(standby, &self.standby).await;
         if takeover == Takeover::Forced {
             self.wait_for_failback().await;
@@ -162,6 +169,17 @@ impl Operator {
             self.sites.events.borrow_mut().offsets_after_failback = offsets;
         }
         self.read_all(source, &self.source).await;
+    }
+
+    pub async fn stop_producers(&self) {
+        let Sites { source, standby, .. } = &*self.sites;
+        for site in [source, standby] {
+            site.run_state.enter(Phase::Finish);
+        }
+        self.sites.waits_for.replace("the producers".to_owned());
+        while source.run_state.working.get() + standby.run_state.working.get() > 0 {
+            sleep(PAUSE).await;
+        }
     }
 
     /// Waits until the source has copied all that the standby has now.
@@ -204,7 +222,12 @@ impl Operator {
     }
 
     /// Repeats a step at one broker after another until it succeeds.
-    async fn until<T>(&self, step: &str, api: &Api, attempt: impl AsyncFn(&Api) -> Result<T, String>) -> T {
+    pub async fn until<T>(
+        &self,
+        step: &str,
+        api: &Api,
+        attempt: impl AsyncFn(&Api) -> Result<T, String>,
+    ) -> T {
         self.sites.waits_for.replace(step.to_owned());
         loop {
             match attempt(api).await {
@@ -235,10 +258,10 @@ fn mirror_of(site: &Site) -> v1::CreateMirrorRequest {
     v1::CreateMirrorRequest { name: MIRROR.to_owned(), source: Some(source), ..Default::default() }
 }
 
-fn require(condition: bool, otherwise: &str) -> Result<(), String> {
+pub(super) fn require(condition: bool, otherwise: &str) -> Result<(), String> {
     if condition { Ok(()) } else { Err(otherwise.to_owned()) }
 }
 
-fn text(error: ApiError) -> String {
+pub(super) fn text(error: ApiError) -> String {
     error.to_string()
 }

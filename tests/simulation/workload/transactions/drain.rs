@@ -67,7 +67,7 @@ pub async fn drain_topic(run_state: &RunState, api: &Api, topic: Topic) -> Vec<(
 }
 
 /// Reads up to the high watermark at the time of the call. The topic's id may be empty.
-pub(super) async fn read_all(
+pub async fn read_all(
     api: &Api,
     (topic, id): (&str, &[u8]),
     index: i32,

@@ -7,7 +7,7 @@ pub(super) mod drain;
 mod kafka;
 pub(super) mod producer;
 pub(super) mod sdk;
-mod side;
+pub(super) mod side;
 pub(super) mod write;
 
 pub use drain::drain;

@@ -300,7 +300,8 @@ pub fn plain_write(partition: Partition, values: &[Value]) -> proto::ProduceRequ
     write_to(topic, index, values)
 }
 
-fn write_to(topic: &str, index: i32, values: &[Value]) -> proto::ProduceRequest {
+/// Returns a request that writes these values to any topic, outside of a transaction.
+pub fn write_to(topic: &str, index: i32, values: &[Value]) -> proto::ProduceRequest {
     let record =
         |value: &Value| proto::Record { value: Some(encode(*value, PADDING).into()), ..Default::default() };
     let records = proto::RecordSet { records: values.iter().map(record).collect() };
