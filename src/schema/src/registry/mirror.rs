@@ -3,8 +3,12 @@
 mod confluent;
 
 use super::import::copy_one;
+use super::records::Key;
+use super::settings::check_settings;
 use super::{AllRights, Change, Draft, Registry, VersionKey};
+use imbl::ordmap::DiffItem::{Add, Remove, Update};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use thalweg_core::group::decode_lease_marker;
 use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
@@ -24,6 +28,8 @@ pub struct SourceRegistry {
     state: Registry,
     /// The versions that were deleted permanently, each with its id.
     removed: imbl::OrdSet<(VersionKey, i32)>,
+    /// The subjects that have or had settings. The empty name stands for the registry.
+    configured: imbl::OrdSet<Arc<str>>,
 }
 
 impl SourceRegistry {
@@ -43,11 +49,11 @@ impl SourceRegistry {
         };
         let mut next = Draft::new(&self.state);
         next.add(records).map_err(|error| error.message)?;
-        if next.state.bytes + self.removed.len() * super::records::ENTRY_BYTES > super::MAX_BYTES {
+        let remembered = self.removed.len() + self.configured.len();
+        if next.state.bytes + remembered * super::records::ENTRY_BYTES > super::MAX_BYTES {
             return Err("the registry is larger than Thalweg's limit".to_owned());
         }
         for difference in self.state.versions.diff(&next.state.versions) {
-            use imbl::ordmap::DiffItem::{Add, Remove, Update};
             match difference {
                 Remove(key, old) => self.removed.insert((key.clone(), old.id)),
                 Update { old: (key, old), new: (_, new) } if old.id != new.id => {
@@ -56,13 +62,18 @@ impl SourceRegistry {
                 Add(..) | Update { .. } => None,
             };
         }
+        for difference in self.state.settings.diff(&next.state.settings) {
+            if let Add(subject, _) = difference {
+                self.configured.insert(Arc::clone(subject));
+            }
+        }
         self.state = next.state;
         Ok(())
     }
 
-    /// Whether the source has no version, and has removed none.
+    /// Whether the source has never had a version or a setting.
     pub fn is_empty(&self) -> bool {
-        self.state.versions.is_empty() && self.removed.is_empty()
+        self.state.versions.is_empty() && self.removed.is_empty() && self.configured.is_empty()
     }
 }
 
@@ -106,15 +117,9 @@ impl Registry {
         };
         problems.extend(failures);
 
-        let subjects = BTreeSet::from_iter(source.state.versions.keys().map(|(subject, _)| &**subject));
-        for (subject, settings) in &source.state.settings {
-            // The mode stays behind: a source is often made read-only for the move.
-            let settings = Some(v1::SubjectSettings { mode: 0, ..*settings });
-            let settings = vec![v1::ImportedSettings { subject: subject.to_string(), settings }];
-            let request = v1::ImportSchemasRequest { settings, ..Default::default() };
-            if (subject.is_empty() || subjects.contains(&**subject))
-                && let Err(error) = copy_one(&mut draft, &request)
-            {
+        let with_versions = source.state.versions.keys().map(|(subject, _)| subject);
+        for subject in BTreeSet::from_iter(with_versions.chain(&source.configured)) {
+            if let Err(error) = replace_settings(&mut draft, subject, source.state.own_settings(subject)) {
                 problems.push(format!("the settings of subject {subject:?}: {}", error.message));
             }
         }
@@ -141,6 +146,21 @@ impl Registry {
         self.versions.get(key) == source.versions.get(key)
             && self.schemas.get(&version.id).is_some_and(|own| own.schema == version.schema)
     }
+}
+
+/// Gives a subject the settings of the source, except for the mode: a source is often made read-only for the move.
+fn replace_settings(draft: &mut Draft, subject: &str, source: v1::SubjectSettings) -> Result<(), ApiError> {
+    let own = draft.state.own_settings(subject);
+    let wanted = v1::SubjectSettings { mode: own.mode, ..source };
+    if wanted == own {
+        return Ok(());
+    }
+    check_settings(subject, wanted)?;
+    let key = Key::Settings(subject.into());
+    let records =
+        vec![if wanted == v1::SubjectSettings::default() { key.delete() } else { key.set(&wanted) }];
+    draft.state.check_room(&records)?;
+    draft.add(records)
 }
 
 /// Deletes a version permanently.

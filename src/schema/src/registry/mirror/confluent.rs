@@ -62,8 +62,14 @@ pub(super) fn records(
     let value = value.filter(|value| !matches!(*value, b"" | b"null"));
     Ok(match (keytype.as_str(), value) {
         ("SCHEMA", value) => {
-            let key = Key::Version((subject.into(), version.ok_or("the key has no version")?));
-            let Some(value) = value else { return Ok(vec![key.delete()]) };
+            let number = version.ok_or("the key has no version")?;
+            let key = Key::Version((subject.as_str().into(), number));
+            let Some(value) = value else {
+                // The settings end with the subject's last version. Karapace writes no record for that.
+                let is_last = state.versions_of(&subject, true).map(|(key, _)| key.1).eq([number]);
+                let settings = is_last.then(|| Key::Settings(subject.into()).delete());
+                return Ok([key.delete()].into_iter().chain(settings).collect());
+            };
             let value: SchemaValue = parse(value)?;
             let version = StoredSchemaVersion { id: value.id, is_deleted: value.deleted };
             vec![Key::Schema(value.id).set(&stored_schema(value)?), key.set(&version)]

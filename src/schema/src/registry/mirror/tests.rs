@@ -92,3 +92,26 @@ fn references_settings_and_thalwegs_own_format_are_copied() {
     assert_eq!(versions(&second), [("money", 1, 5, false), ("order", 1, 1, false)]);
     assert_eq!(second.own_settings("").compatibility(), v1::Compatibility::Full);
 }
+
+#[test]
+fn levels_follow_also_without_versions_and_end_with_those_of_the_source() {
+    let (mut registry, mut source) = (Registry::default(), SourceRegistry::default());
+    let key = |subject: &str| json!({"keytype": "CONFIG", "subject": subject});
+    let subjects = ["", "early", "reset", "deleted"];
+    let levels = |registry: &Registry| subjects.map(|subject| registry.own_settings(subject).compatibility());
+    for subject in subjects {
+        apply(&mut source, &key(subject), Some(json!({"compatibilityLevel": "NONE"})));
+    }
+    assert!(!source.is_empty());
+    schema(&mut source, "reset", 1, avro(1, "A", false));
+    schema(&mut source, "deleted", 1, avro(1, "A", false));
+    assert_eq!(converge(&mut registry, &source), [""; 0]);
+    assert_eq!(levels(&registry), [v1::Compatibility::None; 4]);
+
+    for subject in ["", "early", "reset"] {
+        apply(&mut source, &key(subject), None);
+    }
+    schema(&mut source, "deleted", 1, None);
+    assert_eq!(converge(&mut registry, &source), [""; 0]);
+    assert_eq!(levels(&registry), [v1::Compatibility::Unspecified; 4]);
+}
