@@ -1,7 +1,7 @@
 //! Mirrors while servers fail.
 
 use super::{Site, await_copy, await_text, first_topic, numbers, read, start_cluster};
-use crate::harness::{Commands, copy_folder, eventually};
+use crate::harness::{Commands, RunningCommand, copy_folder, eventually};
 
 #[test]
 #[ignore = "slow"]
@@ -69,4 +69,53 @@ fn restored_controllers_pause_a_mirror_whose_promotion_they_have_lost() {
     copy.ok("mirror promote m --force");
     copy.write("t", "2\n");
     assert_eq!(read(&copy, "t"), numbers(0..3));
+}
+
+/// A source whose topic `t` has 3,000 records in several segments.
+fn source_with_segments() -> Site {
+    let source = Site::with_topic(&["segment.bytes=1MiB"]);
+    for _ in 0..6 {
+        source.write("t", &format!("{}\n", "x".repeat(1_000)).repeat(500));
+    }
+    source
+}
+
+/// Restarts a cluster after a bit in the first segment of `t` has flipped.
+fn flip_a_bit(site: &mut Site) {
+    site.dev.stop();
+    let path = site.dev.data_dir().join("logs/t-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&path).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    site.dev.restart();
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_copy_is_neither_promoted_nor_given_up_but_copied_again() {
+    let source = source_with_segments();
+    let mut copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    copy.dev.set_variable("THALWEG_DROP_DAMAGED_RECORDS", "t");
+    flip_a_bit(&mut copy);
+    // A reader finds the damage sooner than the scan.
+    let address = copy.dev.addr().to_string();
+    let _reader = RunningCommand::start(&["consume", "t", "--from-beginning", "--bootstrap", &address]);
+    await_text(&copy, "cluster health", "thalweg mirror recopy");
+    for line in ["mirror promote m --dry-run", "mirror promote m --wait 1ms"] {
+        copy.command(line).run().refused(&["t-0: it has damaged records"]);
+    }
+    copy.ok("mirror recopy m t");
+    copy.ok("mirror promote m");
+    assert_eq!(read(&copy, "t").lines().count(), 3_000);
+}
+
+#[test]
+#[ignore = "slow"]
+fn damaged_records_of_the_source_are_named() {
+    let mut source = source_with_segments();
+    flip_a_bit(&mut source);
+    let copy = source.mirrored();
+    await_text(&copy, "cluster health", "t-0: ");
 }

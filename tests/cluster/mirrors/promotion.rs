@@ -92,6 +92,8 @@ async fn m01_m15_a_failover_aborts_open_transactions_raises_the_epoch_and_stores
     let (id, epoch) = api.init_producer(None).await;
     api.produce_batch("t", 0, stamped(id, epoch, 0, &[b"after"])).await.unwrap();
     assert_eq!(read(&copy, "t --isolation read_committed"), "before\nafter\n");
+    source.dev.restart();
+    await_text(&copy, "cluster health", "the failover has aborted, such as that in t-0 from offset 1");
 }
 
 #[test]
@@ -166,4 +168,25 @@ async fn a_schema_that_is_registered_during_a_switchover_is_copied() {
     open.commit().await.unwrap();
     promotion.join().unwrap();
     assert!(copy.ok("schema list").contains("late"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn after_two_failovers_in_a_chain_the_first_cluster_is_fenced_and_its_new_topics_are_named() {
+    let mut first = Site::with_topic(&[]);
+    let second = first.mirrored();
+    await_copy(&first, &second, "t");
+    let third = second.mirrored();
+    await_copy(&first, &third, "t");
+    second.ok("mirror pause m");
+    first.ok("topic create late --partitions 1");
+    first.dev.kill();
+    second.ok("mirror promote m --force");
+    third.ok("mirror promote m --force");
+    await_text(&second, "topic describe t", "mirror.replaced.by");
+    second.command("mirror promote m --force").run().refused(&["promoted earlier", "has replaced it"]);
+
+    first.dev.restart();
+    await_text(&first, "topic describe t", "mirror.replaced.by");
+    await_text(&second, "cluster health", "a topic late that was not copied");
 }

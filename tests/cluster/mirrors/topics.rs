@@ -58,15 +58,32 @@ fn a_paused_mirror_copies_nothing_and_a_throttled_one_copies_all() {
     await_copy(&source, &copy, "t");
 }
 
+/// Registers an Avro schema, and returns its id.
+fn register(site: &Site, subject: &str, schema: &str) -> i64 {
+    let output =
+        site.command(&format!("schema register {subject} - --format avro -o json")).input(schema).run();
+    serde_json::from_slice::<serde_json::Value>(&output.ok().stdout).unwrap()["id"].as_i64().unwrap()
+}
+
+#[test]
+#[ignore = "slow"]
+fn both_clusters_register_schemas_under_different_ids_while_topics_move_one_by_one() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create stays --partitions 1");
+    register(&source, "earlier", r#""long""#);
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "t");
+    copy.ok("mirror promote m --topic t");
+    assert_ne!(register(&copy, "t-value", r#""int""#), register(&source, "stays-value", r#""string""#));
+    source.write("stays --encode", "\"text\"\n");
+    copy.ok("mirror promote m");
+    assert_eq!(read(&copy, "stays --decode"), "\"text\"\n");
+}
+
 #[test]
 #[ignore = "slow"]
 fn m17_schemas_keep_their_ids_and_their_deletions() {
     let source = Site::with_topic(&[]);
-    let register = |site: &Site, subject: &str, schema: &str| {
-        let output =
-            site.command(&format!("schema register {subject} - --format avro -o json")).input(schema).run();
-        serde_json::from_slice::<serde_json::Value>(&output.ok().stdout).unwrap()["id"].as_i64().unwrap()
-    };
     register(&source, "deleted", r#""int""#);
     let id = register(&source, "t-value", r#""string""#);
     source.write("t --encode", "\"text\"\n");

@@ -86,7 +86,7 @@ pub struct Mirror {
     pub aborted: BTreeSet<(Partition, i64)>,
     /// When the standby reported that the source is fenced.
     pub fenced_at: Option<At>,
-    /// The partitions whose topics had a warning then.
+    /// The partitions whose topics had a warning about missing records then.
     pub warned: BTreeSet<Partition>,
     /// The records that the source has set aside in the failback, with their offsets.
     pub set_aside: BTreeSet<(Partition, i64, Value)>,

@@ -126,6 +126,17 @@ impl Led {
         }
     }
 
+    /// Why the partition lacks records of its source, or does not get new ones.
+    fn problem<'a>(&self, progress: &'a Progress) -> Option<&'a str> {
+        if self.partition.has_damaged_records() {
+            return Some(
+                "it has damaged records in this cluster; if no replica repairs them, copy the topic again",
+            );
+        }
+        let shown = progress.problem.as_ref().filter(|(problem, since)| is_shown(problem, *since));
+        shown.map(|(problem, _)| problem.message.as_str())
+    }
+
     /// The offsets that the source had at the last contact, and that are not committed here.
     fn lag(&self, progress: &Progress) -> Option<i64> {
         Some((progress.source_end?.get() - self.partition.log().high_watermark().get()).max(0))
@@ -152,14 +163,13 @@ impl Status {
         for ((id, _), led) in self.led.lock().iter() {
             let at = led.partition.topic_partition();
             let progress = led.progress.lock();
-            let problem = progress.problem.as_ref().filter(|(problem, since)| is_shown(problem, *since));
             let one = v1::MirrorTopic {
                 name: at.topic.to_string(),
                 partitions: 1,
                 lag: led.lag(&progress),
                 // An earlier leader may have been behind for long.
                 lag_ms: progress.source_end.map(|_| millis(progress.caught_up.elapsed())),
-                problem: problem.map(|(problem, _)| format!("{at}: {}", problem.message)).unwrap_or_default(),
+                problem: led.problem(&progress).map(|problem| format!("{at}: {problem}")).unwrap_or_default(),
                 ..Default::default()
             };
             match topics.get_mut(id) {

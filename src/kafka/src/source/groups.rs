@@ -29,7 +29,7 @@ pub struct GroupOffset {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionId,
-    /// The offset. It is not negative.
+    /// The offset. It is negative only for a queue that has stored none for this partition.
     pub offset: Offset,
     /// The leader epoch of the record before it; negative if it is not known.
     pub leader_epoch: LeaderEpoch,
@@ -113,11 +113,10 @@ fn queue_offsets_in(version: i16, queues: &[&str]) -> Request<Offsets> {
                             offset: Offset(one.start_offset),
                             leader_epoch: LeaderEpoch::NONE,
                             metadata: String::new(),
-                            is_drained: version >= LAG_VERSION && one.lag == 0,
+                            is_drained: version >= LAG_VERSION && one.lag == 0 && one.start_offset >= 0,
                         });
                     }
                 }
-                offsets.retain(|one| one.offset >= Offset::ZERO);
                 Ok(offsets)
             });
             (queue.group_id.into_string(), offsets)

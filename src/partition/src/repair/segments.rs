@@ -62,10 +62,12 @@ pub async fn replace_damaged(context: &TierContext, partition: &Arc<Partition>, 
             1 => "restore the files from a backup, or",
             _ => "start the other brokers that hold a replica; if no copy is left,",
         };
-        let remedy = format!(
-            "{first} give up only the damaged records: start this broker with --drop-damaged-records {topic} \
-             (docs/runbooks/damaged-data.md)"
-        );
+        let last_resort = if partition.role().settings.is_mirror {
+            format!("copy the topic again: thalweg mirror recopy MIRROR {topic}")
+        } else {
+            format!("give up only the damaged records: start this broker with --drop-damaged-records {topic}")
+        };
+        let remedy = format!("{first} {last_resort} (docs/runbooks/damaged-data.md)");
         engine.problems.set(ProblemKind::DamagedData, &subject, message, remedy);
         return false;
     }
@@ -83,7 +85,9 @@ async fn copy(
     let engine = &context.engine;
     let mut has_dropped = false;
     let mut repair = Some(repair);
+    // A mirror would then look complete, although its source has more records.
     let may_drop = engine.drop_damaged_records.contains(&partition.topic_partition().topic)
+        && !partition.role().settings.is_mirror
         && (partition.role().replicas.len() == 1 || begun.elapsed() >= WAIT_BEFORE_DROP);
     let is_done = |repair: &Option<SegmentRepair>| repair.as_ref().is_none_or(SegmentRepair::is_complete);
     loop {

@@ -166,6 +166,11 @@ impl Partition {
         role.settings.tier_mode.is_enabled() || role.tier.as_ref().is_some_and(|tier| tier.may_have_records())
     }
 
+    /// Whether records on the disk or in the object store are known to be damaged or missing.
+    pub fn has_damaged_records(&self) -> bool {
+        !self.log().damaged().is_empty() || !self.tier().damaged().is_empty()
+    }
+
     /// The gaps that lost segments have left among these offsets, for a reader that has just passed them.
     pub fn lost_offsets(&self, passed: Range<Offset>) -> Vec<Range<Offset>> {
         if passed.start >= self.log().log_start_offset() {

@@ -24,6 +24,11 @@ pub async fn skip_lost_segment(partition: &Partition, offset: Offset) -> Result<
     if !partition.uses_tier() {
         return Err(not_in_store(partition, offset));
     }
+    if partition.role().settings.is_mirror {
+        let message =
+            "a mirror must not lack records of its source; run `thalweg mirror recopy`, or promote it first";
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
     partition.tier().broker().map_err(|error| refusal(error.into()))?;
     let not_ready = || ApiError::new(ErrorCode::LeaderNotAvailable, "the leader is not ready; retry");
     let task = partition.tier().task().ok_or_else(not_ready)?;

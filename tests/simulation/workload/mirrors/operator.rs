@@ -121,11 +121,13 @@ impl Operator {
         self.until("the group's offsets", at, async |api| api.offsets(GROUP, None).await.map_err(text)).await
     }
 
-    /// Waits until the standby says that the source is fenced, and notes the topics with warnings.
+    /// Waits until the standby says that the source is fenced, and notes the topics that it reports to lack records.
     async fn wait_for_fence(&self) {
         let topics = self.until_all_topics("the fence", &self.standby, |topic| topic.is_source_fenced).await;
-        let is_warned =
-            |name: &str| topics.iter().any(|topic| topic.name == name && !topic.warnings.is_empty());
+        let names_loss = |warning: &String| warning.contains("were not copied before the promotion");
+        let is_warned = |name: &str| {
+            topics.iter().any(|topic| topic.name == name && topic.warnings.iter().any(names_loss))
+        };
         let warned = all_partitions().filter(|(_, name, _)| is_warned(name));
         let mut events = self.sites.events.borrow_mut();
         events.fenced_at = Some(self.sites.standby.run_state.now());

@@ -176,14 +176,14 @@ async fn fetch(shared: &Shared, connection: &mut Connection, slots: &mut Slots) 
 
     let asked = Instant::now();
     let mut response = connection.call(&request).await??;
-    let bytes = response.partitions.values().flatten().map(|fetched| fetched.batches.len()).sum();
+    let bytes: usize = response.partitions.values().flatten().map(|fetched| fetched.batches.len()).sum();
     let mut appends = Vec::new();
     for slot in asking {
         let at = slot.position();
         let Some(result) = response.partitions.remove(&(at.topic_id, at.partition)) else { continue };
         appends.push(async move {
             let result = match result {
-                Ok(fetched) => slot.append(&shared.task, fetched, asked).await,
+                Ok(fetched) => slot.append(&shared.task, fetched, asked, bytes < max_bytes / 2).await,
                 Err(Code::OUT_OF_RANGE) => return slot.step = Step::FindStart,
                 Err(code) => Err(code.into()),
             };

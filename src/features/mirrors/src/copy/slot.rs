@@ -195,12 +195,13 @@ impl Slot {
         false
     }
 
-    /// Appends what a fetch has returned. It was sent at `asked`.
+    /// Appends what a fetch has returned. It was sent at `asked`. `had_room`: whether its response was far from full.
     pub async fn append(
         &mut self,
         task: &Task,
         fetched: FetchedPartition,
         asked: Instant,
+        had_room: bool,
     ) -> Result<(), Failure> {
         let engine = &task.mirrors.engine;
         let next = self.continuation(&fetched)?;
@@ -211,6 +212,7 @@ impl Slot {
         if self.log.last_epoch.is_none() {
             self.assigned.led.progress.lock().complete_at = Some(engine.clock.now());
         }
+        let is_withheld = had_room && next.pieces.is_empty() && next.end < fetched.high_watermark;
         if !next.pieces.is_empty() {
             if next.lacks_records {
                 self.check_deletions(task).await?;
@@ -237,6 +239,11 @@ impl Slot {
                 "the source has deleted the outcome of a transaction before it was copied, so readers of committed \
                  records and the group offsets wait; copy the topic again",
             ));
+        } else if is_withheld {
+            self.assigned.led.report(Problem::passing(format!(
+                "the source does not send its records from offset {}; they may be damaged there",
+                self.log.end
+            )));
         } else {
             self.assigned.led.end_problem();
         }

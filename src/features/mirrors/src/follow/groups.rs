@@ -1,5 +1,6 @@
 //! Reads the offsets of the source's groups and queues, and commits them here.
 
+use super::promoted::can_fence;
 use super::{Ends, Link, own_groups};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use thalweg_core::metadata::mirror::Phase;
-use thalweg_core::{ErrorCode, LeaderEpoch};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_kafka::source::{self as wire, Code, GroupOffset, ListedGroup, shown};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
@@ -68,6 +69,12 @@ async fn read_at(
     let mut listed = link.source.call(address, &wire::list_groups()).await??;
     listed.retain(|group| spec::matches_any(&link.spec.groups, &group.id));
     listed.sort_by_key(|group| group.is_queue);
+    // Thalweg stores where a queue begins. Kafka does so only at the first acknowledgement, so there a queue without
+    // an offset may have jobs anywhere.
+    let image = link.image();
+    let has_begun = |one: &GroupOffset| {
+        one.offset >= Offset::ZERO || image.topic(&one.topic).is_some_and(|topic| !can_fence(topic))
+    };
     let mut results = Vec::new();
     let of_one_kind = listed.chunk_by(|one, next| one.is_queue == next.is_queue);
     for some in Vec::from_iter(of_one_kind.flat_map(|all| all.chunks(GROUPS_PER_REQUEST))) {
@@ -84,7 +91,8 @@ async fn read_at(
                 Some(offsets) => offsets.map_err(Problem::from),
                 None => Err(Problem::passing("the source has not told its offsets")),
             };
-            let offsets = offsets.map_err(|problem| problem.about(subject(group)));
+            let mut offsets = offsets.map_err(|problem| problem.about(subject(group)));
+            offsets.iter_mut().for_each(|offsets| offsets.retain(has_begun));
             let sizes = offsets.iter().flatten().map(|one| size_of::<GroupOffset>() + one.metadata.len());
             let size = size_of::<SourceGroup>() + group.id.len() + sizes.sum::<usize>();
             if bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_OFFSETS_BYTES {
@@ -160,7 +168,7 @@ fn within(offset: &GroupOffset, ends: &Ends, stage: MirroredOffsets) -> Option<v
         topic: offset.topic.to_string(),
         topic_id: topic.id.0.to_vec().into(),
         partition: offset.partition.get(),
-        offset: if is_at_end { end } else { offset.offset.min(end) }.get(),
+        offset: if is_at_end { end } else { offset.offset.clamp(Offset::ZERO, end) }.get(),
         metadata: offset.metadata.clone(),
         leader_epoch: has_epoch.then(|| offset.leader_epoch.get()),
     })

@@ -28,17 +28,21 @@ pub fn can_fence(topic: &TopicImage) -> bool {
     topic.mirror.as_ref().is_some_and(|origin| origin.can_fence)
 }
 
-/// The promoted topics whose source may still take writes. A topic that was replaced itself is left out.
+/// The promoted topics whose source may still take writes. A topic that has moved back to its source is left out.
 fn watched(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
+    let source = image.mirrors().get(mirror).map(|mirror| &mirror.spec.source_cluster);
     let is_watched = |topic: &&Arc<TopicImage>| {
         promotion(topic).is_some_and(|promotion| !promotion.is_source_fenced)
-            && topic.config.replaced_by.is_none()
+            && topic.config.replaced_by.as_ref().is_none_or(|successor| Some(&successor.cluster) != source)
     };
     image.topics_of_mirror(mirror).map(|(topic, _)| topic).filter(is_watched).cloned().collect()
 }
 
+/// Whether [`watch`] has work. After the whole mirror is promoted, its source can still get new topics.
 pub fn has_any(link: Link<'_>) -> bool {
-    !watched(&link.image(), link.name).is_empty()
+    let image = link.image();
+    image.mirrors().get(link.name).is_some_and(|mirror| mirror.is_promoted)
+        || !watched(&image, link.name).is_empty()
 }
 
 /// Whether a source is still to be fenced.
@@ -86,7 +90,8 @@ pub async fn watch(link: Link<'_>, view: &View) -> Findings {
                 && image.topic(name).is_none()
                 && !mirror.promoted.contains(name.as_str())
             {
-                findings.notes.push(format!("the source has a topic {name} that this cluster lacks"));
+                let message = format!("the source has a topic {name} that was not copied, and is not fenced");
+                findings.problems.push(Problem::lasting(message));
             }
         }
     }
@@ -108,7 +113,8 @@ async fn fence_late(
     for topic in topics.iter().filter(|topic| ends.0.contains_key(topic.name.as_str())) {
         let warning =
             left_behind(topic, &ends).map(|text| format!("{text}; a failback there sets them aside"));
-        changes.extend(warning.map(|warning| (topic.id, TopicChange::Warn(warning))));
+        let warnings = warning.into_iter().chain(perhaps_committed(topic));
+        changes.extend(warnings.map(|warning| (topic.id, TopicChange::Warn(warning))));
         changes.push((topic.id, TopicChange::SourceFenced));
     }
     link.mirrors.change_topics(link.name, changes).await?;
@@ -125,6 +131,16 @@ fn left_behind(topic: &TopicImage, ends: &Ends) -> Option<String> {
         .map(|(end, own)| (end.get() - own.get()).max(0))
         .fold(0, i64::saturating_add);
     (more > 0).then(|| format!("the source has {more} offsets that were not copied before the promotion"))
+}
+
+/// Says that the failover has aborted transactions whose outcome it did not know, if it has.
+fn perhaps_committed(topic: &TopicImage) -> Option<String> {
+    let first = promotion(topic)?.aborted.first()?;
+    Some(format!(
+        "the source may have committed the transactions that the failover has aborted, such as that in {}-{} from \
+         offset {}; read them there before a failback, which aborts them there too",
+        topic.name, first.partition, first.first_offset
+    ))
 }
 
 /// The result of [`fence`].

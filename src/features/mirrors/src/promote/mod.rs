@@ -46,15 +46,23 @@ pub async fn promote(
 
     let mut response = v1::PromoteMirrorResponse::default();
     let result = if mirror.is_promoted {
-        Ok(())
+        check_not_replaced(&image, &request.name, &selection)
     } else if request.force {
         forced(link, &selection, &before, request.dry_run, &mut response).await
     } else {
-        let result = planned::promote(link, &selection, request.dry_run, &mut response).await;
+        let result = planned::promote(link, &selection, &before, request.dry_run, &mut response).await;
         // A dry run creates no topic and copies no schema, so it relies on what the last attempts have found.
         let known = before.problems.first().filter(|_| request.dry_run && selection.is_all());
         result.and_then(|()| known.map_or(Ok(()), |problem| Err(Problem::lasting(problem))))
     };
+    // Only a planned promotion of all topics knows the last schema id of the source.
+    if mirror.spec.copies_schemas
+        && !(mirror.is_promoted || request.dry_run)
+        && (request.force || (result.is_ok() && !selection.is_all()))
+        && let Err(error) = mirrors.destination.skip_uncopied_schema_ids(&own_caller()).await
+    {
+        response.notes.push(format!("new schemas may get ids that the source uses too: {}", error.message));
+    }
     match result {
         Ok(()) if selection.is_all() && !request.dry_run => {
             // The mirror may have created a topic meanwhile.
@@ -109,8 +117,15 @@ impl Selection<'_> {
     }
 }
 
+/// Refuses to repeat a promotion whose topics have moved on to another cluster. It could not make them writable.
+fn check_not_replaced(image: &MetadataImage, name: &str, selection: &Selection<'_>) -> Result<(), Problem> {
+    let mut topics = image.topics_of_mirror(name).filter(|(topic, _)| selection.has(topic));
+    let reason = topics.find_map(|(topic, _)| topic.read_only_reason());
+    reason.map_or(Ok(()), |reason| Err(Problem::lasting(reason).about("the mirror was promoted earlier")))
+}
+
 fn what_stays_behind(link: Link<'_>, image: &MetadataImage) -> String {
-    let mut parts = vec!["users", "quotas"];
+    let mut parts = vec!["users", "quotas", "the settings of queues"];
     if !link.spec.copies_rules {
         parts.push("access rules");
     }
@@ -118,8 +133,12 @@ fn what_stays_behind(link: Link<'_>, image: &MetadataImage) -> String {
         parts.push("schemas");
     }
     if image.topics_of_mirror(link.name).any(|(_, origin)| origin.can_fence) {
-        parts.extend(["roles", "access rules for subjects", "waiting delayed records"]);
-        parts.extend(["the settings of queues", "their lists of dead jobs"]);
+        parts.extend([
+            "roles",
+            "access rules for subjects",
+            "waiting delayed records",
+            "the lists of dead jobs",
+        ]);
     }
     format!("these stay behind at the source: {}", parts.join(", "))
 }
@@ -152,12 +171,6 @@ async fn forced(
     change_all(link, &topics, TopicChange::Stop { is_forced: true }).await?;
     let (closed, result) = close(link, &topics, true).await;
     finish(link, closed, at, false).await?;
-    if link.spec.copies_schemas
-        && selection.is_all()
-        && let Err(error) = link.mirrors.destination.skip_uncopied_schema_ids(&own_caller()).await
-    {
-        response.notes.push(format!("new schemas may get ids that the source has used: {}", error.message));
-    }
     result
 }
 

@@ -20,7 +20,7 @@ use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::TopicImage;
 use thalweg_core::metadata::mirror::{Phase, TopicChange};
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_kafka::source::{self as wire, Bound, GroupOffset};
+use thalweg_kafka::source::{self as wire, Bound};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -31,6 +31,7 @@ const QUIET_TIME: Duration = Duration::from_secs(3);
 pub(super) async fn promote(
     link: Link<'_>,
     selection: &Selection<'_>,
+    before: &v1::MirrorDescription,
     is_dry_run: bool,
     response: &mut v1::PromoteMirrorResponse,
 ) -> Result<(), Problem> {
@@ -58,6 +59,12 @@ pub(super) async fn promote(
         );
         return Err(Problem::lasting(message));
     }
+    // The ends of the logs do not show every problem, such as damaged records before them.
+    if let Some(topic) =
+        before.topics.iter().find(|one| selection.has_name(&one.name) && !one.problem.is_empty())
+    {
+        return Err(Problem::passing(&topic.problem));
+    }
     let (fenceable, others): (Vec<_>, Vec<_>) = topics.iter().cloned().partition(|topic| can_fence(topic));
     let first_ends = read_ends(link, &view, &topics, Bound::End).await?;
     let first_read_at = Instant::now();
@@ -80,6 +87,7 @@ pub(super) async fn promote(
             open.map(|name| format!("a transaction is open in topic {name}; a promotion waits for it")),
         );
         response.notes.extend(still_running(&groups, &first_ends));
+        response.notes.extend(inexact_queues(&groups, &first_ends));
         response.group_count = count(groups.iter().filter(|group| reads_any(group, &first_ends)).count());
         return Ok(());
     }
@@ -217,7 +225,7 @@ async fn complete(
         Committer::default().commit(link, &groups, ends, MirroredOffsets::Final).await;
     response.notes.extend(findings.into_notes()?);
     response.notes.extend(still_running(&groups, ends));
-    response.notes.extend(undrained_queues(&groups, ends));
+    response.notes.extend(inexact_queues(&groups, ends));
     response.group_count = count(group_count);
 
     // New metadata, because a topic may have got partitions.
@@ -301,16 +309,28 @@ fn still_running(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
         .collect()
 }
 
-/// A note for each queue that may have finished jobs after its first unfinished one.
-fn undrained_queues(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
-    let has_jobs = |offset: &GroupOffset| !offset.is_drained && ends.0.contains_key(&*offset.topic);
-    let queues = groups.iter().filter(|group| group.listed.is_queue && group.offsets.iter().any(has_jobs));
-    queues
-        .map(|queue| {
-            format!(
+/// Notes for the queues that may run jobs here which they would not run at the source.
+fn inexact_queues(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
+    let mut notes = Vec::new();
+    for queue in groups.iter().filter(|group| group.listed.is_queue) {
+        let promoted = queue.offsets.iter().filter(|one| ends.0.contains_key(&*one.topic));
+        let (unknown, known): (Vec<_>, Vec<_>) = promoted.partition(|one| one.offset < Offset::ZERO);
+        if known.iter().any(|one| !one.is_drained) {
+            notes.push(format!(
                 "{} continues at the source's start offsets; finished jobs after them run again",
                 queue.subject()
-            )
-        })
-        .collect()
+            ));
+        }
+        if let Some(first) = unknown.first() {
+            notes.push(format!(
+                "the source has no start offset of {} in {} partitions, such as {}-{}; it begins at their first \
+                 records here, unless you move it with `thalweg queue reset`",
+                queue.subject(),
+                unknown.len(),
+                first.topic,
+                first.partition
+            ));
+        }
+    }
+    notes
 }
