@@ -99,6 +99,12 @@ pub fn plan_restore(
     let known = exists.map_or(0, |topic| topic.partitions.len());
     let count = newest.partition_count.max(usize::try_from(last).unwrap_or(0) + 1).max(known);
 
+    // If only removed records were set aside, a partition that had none has no folder.
+    let are_removed_records =
+        newest.known_at.get() == 0 && newest.partitions.iter().all(|one| !one.replicas.is_empty());
+    let may_be_empty =
+        without_missing || (are_removed_records && image.brokers().all(|broker| broker.is_active()));
+
     let mut replicas: Vec<Vec<BrokerId>> = Vec::with_capacity(count);
     // Indexes are below `MAX_PARTITIONS_PER_TOPIC`, so they fit.
     for index in (0..count).map(|index| PartitionId(index as i32)) {
@@ -116,7 +122,7 @@ pub fn plan_restore(
         let wanted = match exists.and_then(|topic| topic.partition(index)) {
             Some(existing) if wanted.is_empty() => existing.replicas.clone(),
             // No broker has this partition. It starts empty on the replicas of the partition before it.
-            None if wanted.is_empty() && without_missing => replicas.last().cloned().unwrap_or_default(),
+            None if wanted.is_empty() && may_be_empty => replicas.last().cloned().unwrap_or_default(),
             None if wanted.is_empty() => {
                 return refuse(format!("no broker that is alive has partition {index} of topic \"{name}\""));
             }
