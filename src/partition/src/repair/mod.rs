@@ -22,6 +22,7 @@ mod shard_loss;
 pub use scan::scan;
 pub use scan_counts::ScanCounts;
 
+use crate::problems::ProblemKind;
 use crate::replicas::Partition;
 use crate::tier::TierContext;
 use futures_util::{StreamExt, stream};
@@ -51,7 +52,7 @@ pub async fn repair_logs(context: Arc<TierContext>) {
     loop {
         let logs = engine.replicas.logs();
         // An open log may lack its end although its partition is not served yet. So also ask the log manager.
-        let is_lacking = (logs.is_damaged() || logs.is_unconfirmed())
+        let is_lacking = (logs.is_damaged() || logs.is_unconfirmed() || !since.is_empty())
             && (!round(&context, &mut since).await || logs.is_unconfirmed());
         tokio::select! {
             () = found.notified() => {}
@@ -67,7 +68,12 @@ pub async fn repair_logs(context: Arc<TierContext>) {
 async fn round(context: &Arc<TierContext>, since: &mut HashMap<TopicPartition, Instant>) -> bool {
     let mut served = context.engine.replicas.served();
     served.retain(|partition| is_lacking(partition));
-    since.retain(|name, _| served.iter().any(|partition| partition.topic_partition() == name));
+    // A damaged partition may have been deleted, moved or set aside.
+    for (name, _) in
+        since.extract_if(|name, _| served.iter().all(|partition| partition.topic_partition() != name))
+    {
+        context.engine.problems.clear(ProblemKind::DamagedData, &name.to_string());
+    }
     let now = Instant::now();
     let work = served.into_iter().map(|partition| {
         let begun = *since.entry(partition.topic_partition().clone()).or_insert(now);
