@@ -93,7 +93,7 @@ fn flip_a_bit(site: &mut Site) {
 
 #[test]
 #[ignore = "slow"]
-fn a_damaged_copy_is_neither_promoted_nor_given_up_but_copied_again() {
+fn a_damaged_copy_must_be_copied_again_before_its_promotion() {
     let source = source_with_segments();
     let mut copy = source.mirrored();
     await_copy(&source, &copy, "t");
@@ -109,6 +109,9 @@ fn a_damaged_copy_is_neither_promoted_nor_given_up_but_copied_again() {
     copy.ok("mirror recopy m t");
     copy.ok("mirror promote m");
     assert_eq!(read(&copy, "t").lines().count(), 3_000);
+    eventually("the report of the damage has ended", || {
+        (!copy.command("cluster health").run().text().contains("damaged")).then_some(())
+    });
 }
 
 #[test]
@@ -117,5 +120,5 @@ fn damaged_records_of_the_source_are_named() {
     let mut source = source_with_segments();
     flip_a_bit(&mut source);
     let copy = source.mirrored();
-    await_text(&copy, "cluster health", "t-0: ");
+    await_text(&copy, "cluster health", "t-0: the source does not send its records");
 }

@@ -1,7 +1,7 @@
 //! Switchover, failover and failback.
 
 use super::{Site, await_committed, await_copy, await_text, commit, first_topic, numbers, read};
-use crate::harness::{Api, Commands, Transactional, stamped};
+use crate::harness::{Api, Commands, Transactional, eventually, stamped};
 use serde_json::json;
 
 #[test]
@@ -185,8 +185,31 @@ fn after_two_failovers_in_a_chain_the_first_cluster_is_fenced_and_its_new_topics
     third.ok("mirror promote m --force");
     await_text(&second, "topic describe t", "mirror.replaced.by");
     second.command("mirror promote m --force").run().refused(&["promoted earlier", "has replaced it"]);
+    second.ok(&format!("mirror failback back --from {}", third.kafka));
+    await_text(&second, "mirror describe back", "mirror m has not fenced its earlier source");
 
     first.dev.restart();
     await_text(&first, "topic describe t", "mirror.replaced.by");
     await_text(&second, "cluster health", "a topic late that was not copied");
+}
+
+#[test]
+#[ignore = "slow"]
+fn divergent_records_are_restored_although_other_partitions_have_none() {
+    let mut first = Site::start();
+    first.ok("topic create t --partitions 3");
+    let second = first.mirrored();
+    await_copy(&first, &second, "t");
+    second.ok("mirror pause m");
+    first.dev.kill();
+    first.dev.restart();
+    first.write("t -p 1", "divergent\n");
+    second.ok("mirror promote m --force");
+    await_text(&first, "topic describe t", "mirror.replaced.by");
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    await_text(&first, "cluster set-aside", "t-1");
+    eventually("the controllers know the folder", || {
+        (first.command("cluster set-aside restore t --as divergent").run().code == 0).then_some(())
+    });
+    assert_eq!(read(&first, "divergent"), "divergent\n");
 }

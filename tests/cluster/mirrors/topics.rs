@@ -70,7 +70,6 @@ fn register(site: &Site, subject: &str, schema: &str) -> i64 {
 fn both_clusters_register_schemas_under_different_ids_while_topics_move_one_by_one() {
     let source = Site::with_topic(&[]);
     source.ok("topic create stays --partitions 1");
-    register(&source, "earlier", r#""long""#);
     let copy = source.mirrored();
     await_copy(&source, &copy, "t");
     copy.ok("mirror promote m --topic t");

@@ -124,25 +124,24 @@ async fn promote(global: &Global, admin: &Admin, args: PromoteArgs) -> Result<()
     let PromoteArgs { name, topics, force, dry_run, wait } = args;
     let request = proto::PromoteMirrorRequest { name, topics, force, dry_run };
     let begun = Instant::now();
-    let promotion_error = |error: ClientError| {
-        match error.api_error() {
+    let promotion_error = |error: ClientError| match error.api_error() {
         Some(refusal) if refusal.code == ErrorCode::PolicyViolation && !force && !dry_run => {
             CliError::failed(&refusal.message).with_hint(format!(
-                "remove the cause, or leave it out with `thalweg mirror alter`; also delete an excluded topic here. {GIVE_UP}"
+                "remove the cause, or leave it out with `thalweg mirror alter`. {GIVE_UP}"
             ))
         }
         _ => call_error(error),
-    }
     };
     let mut response = admin.promote_mirror(&request).await.map_err(promotion_error)?;
-    // After a part of a forced failover, the brokers no longer know the lag of the promoted topics.
-    let first = response.topics.clone();
+    // After a part of a forced failover, the brokers no longer know the lag and the problems of its topics.
+    let (first, first_notes) = (response.topics.clone(), response.notes.clone());
     while !response.waiting_for.is_empty() && !dry_run && begun.elapsed() < Duration::from_millis(wait) {
         eprintln!("waiting: {}", response.waiting_for);
         tokio::time::sleep(PROMOTE_PAUSE).await;
         response = admin.promote_mirror(&request).await.map_err(promotion_error)?;
     }
     if force {
+        response.notes = first_notes;
         for topic in &mut response.topics {
             let before = first.binary_search_by_key(&&topic.name, |one| &one.name).ok().map(|at| &first[at]);
             topic.lag = topic.lag.or(before.and_then(|before| before.lag));

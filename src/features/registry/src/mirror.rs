@@ -4,7 +4,7 @@ use crate::Schemas;
 use crate::replica::Snapshot;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_schema::SourceRegistry;
+use thalweg_schema::{Registry, SourceRegistry};
 
 impl Schemas {
     /// Makes this registry agree with the source's. Returns what cannot be copied.
@@ -18,10 +18,11 @@ impl Schemas {
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.
     pub fn skip_uncopied_ids<'a>(&'a self, caller: &'a Caller) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            if !self.exists() {
-                return Ok(());
-            }
-            let last = self.replica.current(caller).await?.registry.highest_possible_id();
+            let last = if self.exists() {
+                self.replica.current(caller).await?.registry.highest_possible_id()
+            } else {
+                Registry::default().highest_possible_id()
+            };
             self.skip_ids(caller, last).await
         })
     }

@@ -7,7 +7,6 @@ use super::records::Key;
 use super::settings::check_settings;
 use super::{AllRights, Change, Draft, Registry, VersionKey};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_core::group::decode_lease_marker;
 use thalweg_proto::internal::v1::SchemaRecord;
@@ -117,8 +116,7 @@ impl Registry {
         };
         problems.extend(failures);
 
-        let with_versions = source.state.versions.keys().map(|(subject, _)| subject);
-        for subject in BTreeSet::from_iter(with_versions.chain(&source.configured)) {
+        for subject in &source.configured {
             if let Err(error) = replace_settings(&mut draft, subject, source.state.own_settings(subject)) {
                 problems.push(format!("the settings of subject {subject:?}: {}", error.message));
             }

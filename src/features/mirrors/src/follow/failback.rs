@@ -1,6 +1,6 @@
 //! Turns a topic that the source has replaced into a mirror of its replacement.
 
-use super::{Link, own_groups, topics};
+use super::{Link, own_groups, promoted, topics};
 use crate::problem::Problem;
 use crate::source::{View, positions};
 use std::time::Duration;
@@ -21,9 +21,19 @@ pub fn check(link: Link<'_>, own: &TopicImage, source: &SourceTopic) -> Result<(
     let successor = own.config.replaced_by.as_ref();
     let is_replaced =
         successor.is_some_and(|one| one.cluster == link.spec.source_cluster && one.topic == source.id);
+    if let Some(mirror) = promoted::unfenced_mirror(&link.image(), own).filter(|_| is_replaced) {
+        // The topic would forget that source.
+        return Err(Problem::lasting(format!(
+            "it is not copied, because mirror {mirror} has not fenced its earlier source; wait for that, or delete \
+             that mirror with --force"
+        )));
+    }
     Err(Problem::lasting(match (is_replaced, link.spec.is_failback) {
         (true, true) => return Ok(()),
         (true, false) => "it is not copied, because it exists here; use `thalweg mirror failback` for it",
+        (false, true) if successor.is_some_and(|one| one.cluster != link.spec.source_cluster) => {
+            "it is not copied, because a third cluster has fenced it; fail back from that one, or delete the topic here"
+        }
         (false, true) => {
             "it is not copied, because the source has not fenced the topic with its name here; see `thalweg mirror \
              describe` there, or exclude it"

@@ -5,7 +5,6 @@ use super::{Ends, Link, own_groups};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::{own_caller, spec};
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,6 +18,8 @@ use tokio::time::Instant;
 
 /// The most groups of one request to the source.
 const GROUPS_PER_REQUEST: usize = 50;
+/// How many brokers of the source are asked at the same time. Each response can be large.
+const PARALLEL_READS: usize = 8;
 /// The most memory for the offsets of all groups, in bytes.
 const MAX_OFFSETS_BYTES: usize = 256 << 20;
 /// The most offsets in one commit. With the longest metadata that a source can send, it has less than 4 MiB.
@@ -50,8 +51,9 @@ fn subject(listed: &ListedGroup) -> String {
 pub async fn read(link: Link<'_>, view: &View, require_stable: bool) -> (Vec<SourceGroup>, Findings) {
     let bytes = AtomicUsize::new(0);
     let reads = view.metadata.brokers.values().map(|address| read_at(link, address, require_stable, &bytes));
+    let reads = stream::iter(Vec::from_iter(reads)).buffered(PARALLEL_READS).collect::<Vec<_>>().await;
     let (mut groups, mut findings) = (Vec::new(), Findings::default());
-    for read in join_all(Vec::from_iter(reads)).await {
+    for read in reads {
         let results = findings.ok(read.map_err(|problem| problem.about("groups"))).unwrap_or_default();
         groups.extend(results.into_iter().filter_map(|result| findings.ok(result)));
     }
@@ -93,7 +95,10 @@ async fn read_at(
             };
             let mut offsets = offsets.map_err(|problem| problem.about(subject(group)));
             offsets.iter_mut().for_each(|offsets| offsets.retain(has_begun));
-            let sizes = offsets.iter().flatten().map(|one| size_of::<GroupOffset>() + one.metadata.len());
+            let sizes = offsets
+                .iter()
+                .flatten()
+                .map(|one| size_of::<GroupOffset>() + one.topic.len() + one.metadata.len());
             let size = size_of::<SourceGroup>() + group.id.len() + sizes.sum::<usize>();
             if bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_OFFSETS_BYTES {
                 let message = format!(
@@ -221,7 +226,9 @@ async fn move_queue(
     for some in Vec::from_iter(offsets.iter().filter(is_due).map(new)).chunks(OFFSETS_PER_COMMIT) {
         own_groups::reset(link, id, v1::GroupKind::Queue, some.to_vec()).await?;
     }
-    if offsets.iter().any(|one| reached.get(&(&one.topic, one.partition)) > Some(&Some(one.offset))) {
+    let is_ahead =
+        |one: &v1::OffsetToCommit| reached.get(&(&one.topic, one.partition)) > Some(&Some(one.offset));
+    if stage == MirroredOffsets::Final && offsets.iter().any(is_ahead) {
         return Err(ApiError::new(ErrorCode::OffsetConflict, "the queue has come further here"));
     }
     Ok(())

@@ -183,9 +183,15 @@ async fn follow_the_rest(task: &Task, link: Link<'_>) {
         let is_active = link.is_active();
         let mut findings = Findings::default();
         // A pause does not hold back the fencing of a source.
-        if (is_active || promoted::has_any(link))
-            && let Some(view) = findings.ok(topics::view_all(link).await)
-        {
+        let view = if is_active || promoted::has_any(link) {
+            findings.ok(topics::view_all(link).await)
+        } else if link.image().mirrors().get(link.name).is_some_and(|mirror| mirror.is_promoted) {
+            // A fenced source can still get new topics. It may also have ended the mirror's login.
+            topics::view_all(link).await.ok()
+        } else {
+            None
+        };
+        if let Some(view) = view {
             findings.extend(promoted::watch(link, &view).await);
             if is_active {
                 findings.extend(copy_the_rest(link, &view, &mut schemas).await);

@@ -28,21 +28,28 @@ pub fn can_fence(topic: &TopicImage) -> bool {
     topic.mirror.as_ref().is_some_and(|origin| origin.can_fence)
 }
 
-/// The promoted topics whose source may still take writes. A topic that has moved back to its source is left out.
-fn watched(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
-    let source = image.mirrors().get(mirror).map(|mirror| &mirror.spec.source_cluster);
-    let is_watched = |topic: &&Arc<TopicImage>| {
-        promotion(topic).is_some_and(|promotion| !promotion.is_source_fenced)
-            && topic.config.replaced_by.as_ref().is_none_or(|successor| Some(&successor.cluster) != source)
-    };
-    image.topics_of_mirror(mirror).map(|(topic, _)| topic).filter(is_watched).cloned().collect()
+/// Whether a topic is promoted, and its source may still take writes. This ends when it has moved back to its source.
+fn is_watched(image: &MetadataImage, topic: &TopicImage) -> bool {
+    let mirror = topic.mirror.as_ref().and_then(|origin| image.mirrors().get(&origin.mirror));
+    let source = mirror.map(|mirror| &mirror.spec.source_cluster);
+    promotion(topic).is_some_and(|promotion| !promotion.is_source_fenced)
+        && topic.config.replaced_by.as_ref().is_none_or(|successor| Some(&successor.cluster) != source)
 }
 
-/// Whether [`watch`] has work. After the whole mirror is promoted, its source can still get new topics.
+fn watched(image: &MetadataImage, mirror: &str) -> Vec<Arc<TopicImage>> {
+    let topics = image.topics_of_mirror(mirror).map(|(topic, _)| topic);
+    topics.filter(|topic| is_watched(image, topic)).cloned().collect()
+}
+
+/// The name of the mirror that still has to fence the source of this topic, if there is one.
+pub fn unfenced_mirror<'a>(image: &MetadataImage, topic: &'a TopicImage) -> Option<&'a str> {
+    let origin = topic.mirror.as_ref().filter(|origin| origin.can_fence && is_watched(image, topic));
+    origin.map(|origin| origin.mirror.as_str())
+}
+
+/// Whether the source of a promoted topic may still take writes.
 pub fn has_any(link: Link<'_>) -> bool {
-    let image = link.image();
-    image.mirrors().get(link.name).is_some_and(|mirror| mirror.is_promoted)
-        || !watched(&image, link.name).is_empty()
+    !watched(&link.image(), link.name).is_empty()
 }
 
 /// Whether a source is still to be fenced.

@@ -46,7 +46,8 @@ pub async fn promote(
 
     let mut response = v1::PromoteMirrorResponse::default();
     let result = if mirror.is_promoted {
-        check_not_replaced(&image, &request.name, &selection)
+        check_not_replaced(&image, &request.name, &selection)?;
+        Ok(())
     } else if request.force {
         forced(link, &selection, &before, request.dry_run, &mut response).await
     } else {
@@ -55,10 +56,10 @@ pub async fn promote(
         let known = before.problems.first().filter(|_| request.dry_run && selection.is_all());
         result.and_then(|()| known.map_or(Ok(()), |problem| Err(Problem::lasting(problem))))
     };
-    // Only a planned promotion of all topics knows the last schema id of the source.
+    // Applications that stay at the source may register more schemas there.
     if mirror.spec.copies_schemas
         && !(mirror.is_promoted || request.dry_run)
-        && (request.force || (result.is_ok() && !selection.is_all()))
+        && (request.force || result.is_ok())
         && let Err(error) = mirrors.destination.skip_uncopied_schema_ids(&own_caller()).await
     {
         response.notes.push(format!("new schemas may get ids that the source uses too: {}", error.message));
@@ -118,10 +119,12 @@ impl Selection<'_> {
 }
 
 /// Refuses to repeat a promotion whose topics have moved on to another cluster. It could not make them writable.
-fn check_not_replaced(image: &MetadataImage, name: &str, selection: &Selection<'_>) -> Result<(), Problem> {
+fn check_not_replaced(image: &MetadataImage, name: &str, selection: &Selection<'_>) -> Result<(), ApiError> {
     let mut topics = image.topics_of_mirror(name).filter(|(topic, _)| selection.has(topic));
     let reason = topics.find_map(|(topic, _)| topic.read_only_reason());
-    reason.map_or(Ok(()), |reason| Err(Problem::lasting(reason).about("the mirror was promoted earlier")))
+    reason.map_or(Ok(()), |reason| {
+        Err(ApiError::invalid("name", format!("the mirror was promoted earlier, and {reason}")))
+    })
 }
 
 fn what_stays_behind(link: Link<'_>, image: &MetadataImage) -> String {
@@ -158,7 +161,7 @@ async fn forced(
         None => "the age of the group offsets is not known; groups read later records again".to_owned(),
     });
     response.notes.extend(before.notes.iter().cloned());
-    // The mirror ends, and so do its reports of what it has not copied.
+    // After the promotion, the mirror no longer reports what it has not copied.
     let of_topics = before.topics.iter().filter(|topic| selection.has_name(&topic.name));
     let problems = before.problems.iter().chain(of_topics.map(|topic| &topic.problem));
     let problems = problems.filter(|problem| !problem.is_empty());

@@ -235,7 +235,7 @@ async fn complete(
     let is_hidden = matches!(view.metadata.topics.get(OFFSETS_TOPIC), Some(Err(code)) if code.is_denial());
     if is_hidden && !topics.iter().any(|topic| can_fence(topic)) {
         response.notes.push(format!(
-            "groups without a coordinator would have old offsets; the mirror's user may not describe {OFFSETS_TOPIC} to check that"
+            "it is not checked that every group has a coordinator, because the mirror's user may not describe {OFFSETS_TOPIC}"
         ));
     }
     check_unmoved(ends, &read_ends(link, &view, topics, Bound::End).await?)?;
@@ -324,7 +324,7 @@ fn inexact_queues(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
         if let Some(first) = unknown.first() {
             notes.push(format!(
                 "the source has no start offset of {} in {} partitions, such as {}-{}; it begins at their first \
-                 records here, unless you move it with `thalweg queue reset`",
+                 records here; to skip these, run `thalweg queue reset` after the promotion",
                 queue.subject(),
                 unknown.len(),
                 first.topic,
