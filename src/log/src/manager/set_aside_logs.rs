@@ -208,6 +208,10 @@ impl LogManager {
         for log in logs {
             let partition = log.topic_partition();
             self.logs.write().insert(partition.clone(), Arc::clone(log));
+            // The directory's other logs may have been repaired while this one was set aside.
+            if log.is_incomplete() {
+                dir.volume.note_damage();
+            }
             // Ignore errors: the checkpoint takes precedence over the note.
             let _ = self.storage.remove_file(&log.dir().join(SET_ASIDE_NOTE));
             tracing::info!(%partition, end = %log.log_end_offset(), "data that was set aside is in use again");

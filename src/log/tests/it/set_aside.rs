@@ -158,3 +158,16 @@ fn committed_records_that_are_cut_off_can_be_taken_back_as_another_topic() {
     assert_eq!((lost.log_start_offset(), lost.log_end_offset()), (Offset(14), Offset(20)));
     assert_eq!(records_of(&lost).len(), 6);
 }
+
+#[test]
+fn a_log_that_was_set_aside_without_its_end_is_repaired_when_it_returns() {
+    let storage: Arc<dyn Storage> = Arc::new(SimStorage::new(5));
+    let manager = filled(&storage);
+    manager.get(&tp("t", 0)).unwrap().mark_end_missing(Offset(25));
+    manager.set_log_aside(&tp("t", 0), Some(known())).unwrap();
+    manager.forget_repaired();
+    assert!(!manager.is_damaged());
+
+    let log = manager.get_or_create(&tp("t", 0), Some(ID), small(), NOW).unwrap();
+    assert!(log.is_incomplete() && manager.is_damaged());
+}
