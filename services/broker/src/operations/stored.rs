@@ -181,6 +181,7 @@ impl Operations {
         let found = engine.led_here(topic, partition)?;
         let own = found.role().leader_epoch;
         check_epoch(current, own)?;
+        found.check_epoch_known(epoch)?;
         // The log knows an epoch only from its first record on, but ListOffsets names it earlier.
         let without_records =
             (0..=own.get()).contains(&epoch.get()).then(|| (epoch, found.log().log_end_offset()));

@@ -9,8 +9,9 @@ use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use thalweg_core::metadata::tier::{ManifestId, TierState};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_log::Log;
+use thalweg_proto::ApiError;
 use thalweg_tier::{Folder, Manifest, SegmentId, TierError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -193,12 +194,38 @@ impl Partition {
     /// Like [`Log::epoch_end_offset`], also for the records in the store if their manifest is loaded.
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let log = self.log();
-        let Some(older) = self.tier().loaded().filter(|older| older.end() >= log.log_start_offset()) else {
+        let Some(older) = self.manifest_before_log() else {
             return log.epoch_end_offset(epoch);
         };
         let (end, local, mut all) = (log.log_end_offset(), log.epochs(), older.epochs().clone());
         local.entries().iter().for_each(|entry| _ = all.assign(entry.epoch, entry.start));
         all.end_offset_for(epoch, end)
+    }
+
+    /// Checks that [`epoch_end_offset`](Partition::epoch_end_offset) knows where an epoch ends. Without the manifest, it
+    /// would name the first offset on the disk for an epoch that has ended in the store.
+    ///
+    /// Errors: `LEADER_NOT_AVAILABLE`. The download of the manifest has then begun.
+    pub fn check_epoch_known(self: &Arc<Self>, epoch: LeaderEpoch) -> Result<(), ApiError> {
+        let log = self.log();
+        let has_ended_in_store = self.tier_state().is_some_and(|tier| {
+            tier.has_records() && tier.start < log.log_start_offset() && epoch < tier.last_epoch
+        });
+        let is_on_disk = || log.epochs().entries().first().is_some_and(|first| first.epoch <= epoch);
+        if !has_ended_in_store || is_on_disk() || self.manifest_before_log().is_some() {
+            return Ok(());
+        }
+        let _ = self.manifest().now_or_never();
+        let message = format!(
+            "the leader epochs of {} are being read from the object store; retry",
+            self.topic_partition()
+        );
+        Err(ApiError::new(ErrorCode::LeaderNotAvailable, message))
+    }
+
+    /// The loaded manifest, if it reaches the first record on the disk.
+    fn manifest_before_log(&self) -> Option<Arc<Manifest>> {
+        self.tier().loaded().filter(|older| older.end() >= self.log().log_start_offset())
     }
 
     /// Like [`Log::epoch_of_record`], also for the records in the store if their manifest is loaded.

@@ -357,3 +357,24 @@ async fn a_log_continues_the_tier_only_if_it_has_the_same_last_record() {
     assert!(!continues_tier(log, &TierState { end: Offset(4), ..state }));
     assert!(!continues_tier(log, &TierState { last_epoch: LeaderEpoch(2), ..state }));
 }
+
+#[tokio::test]
+async fn the_end_of_an_epoch_in_the_store_is_known_only_with_the_manifest() {
+    let fixture = Fixture::new();
+    fixture.append(3);
+    fixture.step().await;
+    assert_eq!(fixture.release_local().await, Offset(2));
+    let before = &fixture.partition;
+    let (name, log, role) =
+        (before.topic_partition().clone(), Arc::clone(before.log()), Role::clone(&before.role()));
+    let restarted = Partition::new(name, before.topic_id(), ME, log, role, Tracing::default());
+    restarted.tier().set_broker(&fixture.tier);
+
+    let earlier = LeaderEpoch(EPOCH.get() - 1);
+    assert!(restarted.check_epoch_known(EPOCH).is_ok());
+    assert_eq!(restarted.check_epoch_known(earlier).unwrap_err().code, ErrorCode::LeaderNotAvailable);
+    while restarted.check_epoch_known(earlier).is_err() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(restarted.epoch_end_offset(earlier), Some((earlier, Offset(0))));
+}
