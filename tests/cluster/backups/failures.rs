@@ -152,10 +152,14 @@ fn b05_a_point_without_a_brokers_partitions_is_partial_and_names_them() {
     cluster.write(&format!("t -p {lost}"), "saved\n");
     let complete = take_point(&cluster)["point"]["id"].clone();
     cluster.write(&format!("t -p {lost}"), "unsaved\n");
+    // The first brokers that register get the partitions of the internal topics.
+    let offsets =
+        cluster.await_in_sync("__consumer_offsets").into_iter().filter(|partition| partition.leader == 3);
+    let lost_offsets = offsets.map(|one| format!("lacks __consumer_offsets-{}", one.partition));
     cluster.broker(3).kill();
     let partial = cluster.command("backup create").run();
     assert_eq!(partial.code, 1);
-    for name in [format!("lacks t-{lost}"), "lacks __consumer_offsets-".to_owned()] {
+    for name in lost_offsets.chain([format!("lacks t-{lost}")]) {
         assert!(partial.stderr.contains(&name), "{}", partial.stderr);
     }
     assert_eq!(offline(&store, "verify").run().code, 1);
