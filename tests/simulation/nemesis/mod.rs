@@ -210,7 +210,9 @@ impl Nemesis {
                 busiest: busiest.as_ref(),
             };
             let draw = if self.is_between_clusters { Fault::between_clusters } else { Fault::draw };
-            let fault = draw(&mut self.dice, scene);
+            // An empty broker and empty controllers look like a new cluster until another broker has reported its data.
+            let fault = draw(&mut self.dice, scene)
+                .filter(|fault| !(matches!(fault, Fault::LostVolume { .. }) && cluster.has_lost_metadata()));
             let mut until = now + self.lasts();
             if let Some(fault) = fault {
                 match fault {
