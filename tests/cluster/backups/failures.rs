@@ -148,18 +148,17 @@ fn b05_a_point_without_a_brokers_partitions_is_partial_and_names_them() {
     let store = Store::folder();
     let mut cluster = start_cluster(&store, 3, "1");
     cluster.ok("topic create t --partitions 3 --replication-factor 1");
+    // The internal topics may have been created before broker 3 had registered.
+    cluster.await_in_sync("__consumer_offsets");
+    cluster.ok("topic reassign __consumer_offsets --partition 0 --replicas 3 --wait");
     let lost = cluster.await_in_sync("t").iter().find(|partition| partition.leader == 3).unwrap().partition;
     cluster.write(&format!("t -p {lost}"), "saved\n");
     let complete = take_point(&cluster)["point"]["id"].clone();
     cluster.write(&format!("t -p {lost}"), "unsaved\n");
-    // The first brokers that register get the partitions of the internal topics.
-    let offsets =
-        cluster.await_in_sync("__consumer_offsets").into_iter().filter(|partition| partition.leader == 3);
-    let lost_offsets = offsets.map(|one| format!("lacks __consumer_offsets-{}", one.partition));
     cluster.broker(3).kill();
     let partial = cluster.command("backup create").run();
     assert_eq!(partial.code, 1);
-    for name in lost_offsets.chain([format!("lacks t-{lost}")]) {
+    for name in [format!("lacks t-{lost}"), "lacks __consumer_offsets-0".to_owned()] {
         assert!(partial.stderr.contains(&name), "{}", partial.stderr);
     }
     assert_eq!(offline(&store, "verify").run().code, 1);
