@@ -214,7 +214,8 @@ type MirrorSettings struct {
 	MaxBytesPerSecond uint64 `protobuf:"varint,7,opt,name=max_bytes_per_second,json=maxBytesPerSecond,proto3" json:"max_bytes_per_second,omitempty"`
 	// The replicas of new topics. 0: as at the source but at least 3, and at most the number of brokers.
 	ReplicationFactor int32 `protobuf:"varint,8,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
-	// Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy.
+	// Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy and
+	// delete.retention.ms.
 	Configs       map[string]string `protobuf:"bytes,9,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -14107,7 +14107,8 @@ pub struct MirrorSettings {
     /// The replicas of new topics. 0: as at the source but at least 3, and at most the number of brokers.
     #[prost(int32, tag = "8")]
     pub replication_factor: i32,
-    /// Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy.
+    /// Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy and
+    /// delete.retention.ms.
     #[prost(btree_map = "string, string", tag = "9")]
     pub configs: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,

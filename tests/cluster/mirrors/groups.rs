@@ -95,7 +95,8 @@ fn the_offsets_grow_old_while_the_source_cannot_tell_them() {
     let mut source = start_cluster();
     source.ok("topic create t --partitions 1");
     commit(&source, "g", 0);
-    let (copy, brokers) = (Site::start(), source.json("broker list"));
+    let copy = Site::start();
+    let brokers = source.json("broker list");
     copy.ok(&format!("mirror create m --from {}", brokers[0]["kafka_endpoints"][0].as_str().unwrap()));
     await_committed(&copy, "g", 0);
     source.coordinator(1).kill();

@@ -138,7 +138,8 @@ fn after_a_failover_each_topic_is_fenced_as_soon_as_that_is_possible() {
     source.ok("topic create moved --partitions 1");
     source.ok("topic create deleted --partitions 1");
     source.write("deleted", "record\n");
-    let (copy, third) = (source.mirrored(), Site::start());
+    let copy = source.mirrored();
+    let third = Site::start();
     for topic in ["t", "moved", "deleted"] {
         await_copy(&source, &copy, topic);
     }

@@ -134,7 +134,8 @@ async fn promote(global: &Global, admin: &Admin, args: PromoteArgs) -> Result<()
     };
     let mut response = admin.promote_mirror(&request).await.map_err(promotion_error)?;
     // After a part of a forced failover, the brokers no longer know the lag and the problems of its topics.
-    let (first, first_notes) = (response.topics.clone(), response.notes.clone());
+    let first = response.topics.clone();
+    let first_notes = response.notes.clone();
     while !response.waiting_for.is_empty() && !dry_run && begun.elapsed() < Duration::from_millis(wait) {
         eprintln!("waiting: {}", response.waiting_for);
         tokio::time::sleep(PROMOTE_PAUSE).await;

@@ -83,15 +83,17 @@ pub fn topic_of(
 ) -> v1::MirrorTopic {
     let partitions = count(topic.partitions.len());
     let progress = progress.unwrap_or_default();
-    let is_fully_reported = progress.partitions == partitions;
     let mut described = v1::MirrorTopic {
         name: topic.name.to_string(),
         partitions,
-        lag: progress.lag.filter(|_| is_fully_reported),
-        lag_ms: progress.lag_ms.filter(|_| is_fully_reported),
         warnings: origin.warnings.clone(),
         ..Default::default()
     };
+    // The lag of only some partitions would be too low.
+    if progress.partitions == partitions {
+        described.lag = progress.lag;
+        described.lag_ms = progress.lag_ms;
+    }
     let state = match &origin.phase {
         Phase::Copying if mirror.pause.is_some() => MirrorState::Paused,
         Phase::Copying => {

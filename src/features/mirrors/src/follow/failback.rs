@@ -21,8 +21,8 @@ pub fn check(link: Link<'_>, own: &TopicImage, source: &SourceTopic) -> Result<(
     let successor = own.config.replaced_by.as_ref();
     let is_replaced =
         successor.is_some_and(|one| one.cluster == link.spec.source_cluster && one.topic == source.id);
-    if let Some(mirror) = promoted::unfenced_mirror(&link.image(), own).filter(|_| is_replaced) {
-        // The topic would forget that source.
+    if is_replaced && let Some(mirror) = promoted::unfenced_mirror(&link.image(), own) {
+        // A topic has one origin, so the failback would end the attempts to fence that source.
         return Err(Problem::lasting(format!(
             "it is not copied, because mirror {mirror} has not fenced its earlier source; wait for that, or delete \
              that mirror with --force"

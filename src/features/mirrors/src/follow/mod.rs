@@ -137,7 +137,9 @@ impl Rounds {
         let groups = if self.pending.is_none() {
             let brokers = link.source.view(Some(&[])).await?;
             let (groups, findings) = groups::read(link, &brokers, false).await;
-            read_at = read_at.filter(|_| findings.problems.is_empty());
+            if !findings.problems.is_empty() {
+                read_at = None;
+            }
             publish(task, "groups", findings);
             Some(groups)
         } else {

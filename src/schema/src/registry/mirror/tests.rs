@@ -37,7 +37,8 @@ fn versions(registry: &Registry) -> Vec<(&str, i32, i32, bool)> {
 /// Mirror bug 17.
 #[test]
 fn soft_and_permanent_deletions_converge() {
-    let (mut registry, mut source) = (Registry::default(), SourceRegistry::default());
+    let mut registry = Registry::default();
+    let mut source = SourceRegistry::default();
     schema(&mut source, "a", 1, avro(7, "A", true));
     schema(&mut source, "a", 2, avro(9, "B", false));
     schema(&mut source, "b", 1, avro(9, "B", false));
@@ -95,7 +96,8 @@ fn references_settings_and_thalwegs_own_format_are_copied() {
 
 #[test]
 fn levels_follow_also_without_versions_and_end_with_those_of_the_source() {
-    let (mut registry, mut source) = (Registry::default(), SourceRegistry::default());
+    let mut registry = Registry::default();
+    let mut source = SourceRegistry::default();
     let key = |subject: &str| json!({"keytype": "CONFIG", "subject": subject});
     let subjects = ["", "early", "reset", "deleted"];
     let levels = |registry: &Registry| subjects.map(|subject| registry.own_settings(subject).compatibility());
@@ -114,4 +116,21 @@ fn levels_follow_also_without_versions_and_end_with_those_of_the_source() {
     schema(&mut source, "deleted", 1, None);
     assert_eq!(converge(&mut registry, &source), [""; 0]);
     assert_eq!(levels(&registry), [v1::Compatibility::Unspecified; 4]);
+}
+
+#[test]
+fn a_level_that_the_source_never_had_stays() {
+    let mut registry = Registry::default();
+    let mut own = SourceRegistry::default();
+    apply(
+        &mut own,
+        &json!({"keytype": "CONFIG", "subject": "a"}),
+        Some(json!({"compatibilityLevel": "FULL"})),
+    );
+    converge(&mut registry, &own);
+
+    let mut source = SourceRegistry::default();
+    schema(&mut source, "a", 1, avro(1, "A", false));
+    assert_eq!(converge(&mut registry, &source), [""; 0]);
+    assert_eq!(registry.own_settings("a").compatibility(), v1::Compatibility::Full);
 }

@@ -145,7 +145,8 @@ export type MirrorSettings = Message<"thalweg.v1.MirrorSettings"> & {
   replicationFactor: number;
 
   /**
-   * Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy.
+   * Settings of new topics. They also replace the copied settings of all topics, except cleanup.policy and
+   * delete.retention.ms.
    *
    * @generated from field: map<string, string> configs = 9;
    */
