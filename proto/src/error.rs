@@ -36,8 +36,10 @@ pub const END_OFFSET_TRAILER: &str = "thalweg-end-offset";
 pub const MAY_FIT_LATER_TRAILER: &str = "thalweg-may-fit-later";
 /// The header of an answer that names a part of the request that failed or had no effect. It can be repeated.
 pub const WARNING_HEADER: &str = "thalweg-warning";
-/// The header of a request that turns the error of any item into the status of the call: `true` or `false`.
-pub const FAIL_ON_ANY_ERROR_HEADER: &str = "thalweg-fail-on-any-error";
+/// The header of a request that says how the caller learns of failed items. Without it, the call fails.
+pub const ITEM_ERRORS_HEADER: &str = "thalweg-item-errors";
+/// The value of [`ITEM_ERRORS_HEADER`] for a caller that checks the `error` of each item in the response.
+pub const ITEM_ERRORS_IN_RESPONSE: &str = "in-response";
 /// The delay in the `RetryInfo` of retriable errors.
 const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -259,6 +261,11 @@ impl ApiError {
 
     /// Converts the error to the status of a call.
     pub fn to_status(&self) -> Status {
+        self.to_status_with(Vec::new())
+    }
+
+    /// Like [`to_status`](Self::to_status), with further details.
+    pub(crate) fn to_status_with(&self, more_details: Vec<prost_types::Any>) -> Status {
         let mut details = vec![any(
             TYPE_ERROR_INFO,
             &tonic_types::pb::ErrorInfo::from(ErrorInfo::new(
@@ -296,6 +303,7 @@ impl ApiError {
             }
             Some(Detail::Record { .. } | Detail::End { .. }) | None => {}
         }
+        details.extend(more_details);
         let code = grpc_code(self.code);
         let body = tonic_types::pb::Status { code: code as i32, message: self.message.clone(), details };
         Status::with_details_and_metadata(
@@ -520,6 +528,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::WrongGroupKind
         | E::IncompatibleSchema
         | E::SchemaInUse
+        | E::ForceRequired
         | E::ProducerFenced => Code::FailedPrecondition,
         E::TransactionAborted | E::TransactionTimedOut | E::OffsetConflict => Code::Aborted,
         E::LeaderNotAvailable

@@ -1,8 +1,18 @@
-//! The errors of single items, such as topics or partitions, in responses whose status is OK.
+//! The errors of single items, such as topics or partitions, and the status that tells a caller of them.
 
-use crate::v1;
+use crate::{ApiError, v1};
+use prost::Message;
+use prost_types::Any as Detail;
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
+use tonic::Status;
+
+/// The most bytes of results in the details of a status. Many clients limit all trailers together to 8 KiB, and the
+/// details are sent in base64.
+const MAX_RESULT_BYTES: usize = 3_500;
+/// The most bytes of an error's message in such a status, which repeats the message up to four times.
+const MAX_MESSAGE_BYTES: usize = 400;
 
 /// A part of a request that can fail by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +42,8 @@ impl fmt::Display for Item<'_> {
 /// An item that has failed.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ItemError<'a> {
+    /// The item's index in its list of the response.
+    pub index: usize,
     /// The item.
     pub item: Item<'a>,
     /// The reason.
@@ -43,7 +55,10 @@ macro_rules! failed {
     ($results:expr, |$result:ident| $item:expr) => {
         $results
             .iter()
-            .filter_map(|$result| Some(ItemError { error: $result.error.as_ref()?, item: $item }))
+            .enumerate()
+            .filter_map(|(index, $result)| {
+                Some(ItemError { index, error: $result.error.as_ref()?, item: $item })
+            })
             .collect::<Vec<_>>()
     };
 }
@@ -113,12 +128,82 @@ responses! {
     RestoreStoredTopicsResponse => of_restore(response),
 }
 
-/// Whether the response ends as an error status if its caller has asked for that.
+/// Whether the response ends as an error status, unless its caller reads the result of each item.
 ///
 /// A poll fails only if it has nothing else for the member, as in Kafka's consumer. Otherwise one partition without
 /// a leader would stop all others, and the member would not learn of a new assignment.
-pub fn fails_on_request(response: &dyn Any) -> bool {
+pub fn fails_call(response: &dyn Any) -> bool {
     !of(response).is_empty() && !response.downcast_ref().is_some_and(has_progress)
+}
+
+/// The status with this error for a response with failed items. `name` is the name of the response's message.
+///
+/// The details have [`v1::FailedItems`] and then the whole response, as far as they fit.
+pub fn status<T: Message + Any>(error: &ApiError, name: &str, response: &T) -> Status {
+    let failed = failed_items(response);
+    let mut error = ApiError { message: shortened(&error.message), ..error.clone() };
+    let mut details = Vec::new();
+    if failed.encoded_len() <= MAX_RESULT_BYTES {
+        details.push(detail("FailedItems", &failed));
+    } else {
+        error.message.insert_str(0, "(too many items to list their results) ");
+    }
+    if failed.encoded_len() + response.encoded_len() <= MAX_RESULT_BYTES {
+        details.push(detail(name, response));
+    }
+    error.to_status_with(details)
+}
+
+fn detail(name: &str, message: &impl Message) -> Detail {
+    Detail { type_url: format!("type.googleapis.com/thalweg.v1.{name}"), value: message.encode_to_vec() }
+}
+
+/// Cuts out the middle of a long message. Its end can say that records were written.
+fn shortened(message: &str) -> String {
+    if message.len() <= MAX_MESSAGE_BYTES {
+        return message.to_owned();
+    }
+    let head = (0..=MAX_MESSAGE_BYTES / 2).rfind(|at| message.is_char_boundary(*at)).unwrap_or(0);
+    let mut tail = message.len() - MAX_MESSAGE_BYTES / 2;
+    while !message.is_char_boundary(tail) {
+        tail += 1;
+    }
+    format!("{}...{}", &message[..head], &message[tail..])
+}
+
+/// The failed items of a response, grouped by their error codes.
+fn failed_items(response: &dyn Any) -> v1::FailedItems {
+    let mut by_code: BTreeMap<i32, (&v1::Error, Vec<u8>)> = BTreeMap::new();
+    for (index, error) in indexes_in_request(response) {
+        let (_, bitmap) = by_code.entry(error.code).or_insert((error, Vec::new()));
+        bitmap.resize(bitmap.len().max(index / 8 + 1), 0);
+        bitmap[index / 8] |= 1 << (index % 8);
+    }
+    let failures = by_code.into_values().map(|(error, bitmap)| v1::ItemFailure {
+        error: Some(v1::Error { message: shortened(&error.message), ..error.clone() }),
+        items: bitmap.into(),
+    });
+    v1::FailedItems { failures: failures.collect() }
+}
+
+/// The index and the error of each failed item, as [`v1::ItemFailure`] counts them.
+fn indexes_in_request(response: &dyn Any) -> Vec<(usize, &v1::Error)> {
+    if let Some(write) = response.downcast_ref::<v1::ProduceResponse>() {
+        let failed =
+            write.results.iter().filter_map(|result| Some((result.partition, result.error.as_ref()?)));
+        let errors = BTreeMap::from_iter(failed);
+        let records = write.positions.iter().enumerate();
+        return records
+            .filter_map(|(index, record)| Some((index, *errors.get(&record.partition)?)))
+            .collect();
+    }
+    let is_settlement = response.is::<v1::SettleResponse>();
+    let indexes = of(response).into_iter().map(|failed| match failed.item {
+        // This response lists only the failures.
+        Item::Numbered(_, index) if is_settlement => (usize::try_from(index).unwrap_or(0), failed.error),
+        _ => (failed.index, failed.error),
+    });
+    indexes.collect()
 }
 
 fn has_progress(poll: &v1::PollResponse) -> bool {
@@ -130,23 +215,30 @@ fn has_progress(poll: &v1::PollResponse) -> bool {
 }
 
 fn of_search(response: &v1::SearchResponse) -> Vec<ItemError<'_>> {
-    let numbered = response.results.iter().zip(0..);
+    let numbered = response.results.iter().enumerate();
     numbered
-        .filter_map(|(result, index)| {
-            Some(ItemError { item: Item::Numbered("range", index), error: result.error.as_ref()? })
+        .filter_map(|(index, result)| {
+            Some(ItemError {
+                index,
+                item: Item::Numbered("range", index as i64),
+                error: result.error.as_ref()?,
+            })
         })
         .collect()
 }
 
 fn of_restored_topic(topic: &v1::RestoreStoredTopicResponse) -> Vec<ItemError<'_>> {
     let item = Item::Named("topic", &topic.name);
-    let refusals = topic.refusals.iter().map(|error| ItemError { item, error });
+    let refusals = topic.refusals.iter().map(|error| ItemError { index: 0, item, error });
     refusals.chain(failed!(topic.groups, |group| Item::Named("group", &group.group_id))).collect()
 }
 
 fn of_restore(response: &v1::RestoreStoredTopicsResponse) -> Vec<ItemError<'_>> {
-    let of_job = response.error.iter().map(|error| ItemError { item: Item::Restore, error });
-    of_job.chain(response.topics.iter().flat_map(of_restored_topic)).collect()
+    let of_job = response.error.iter().map(|error| ItemError { index: 0, item: Item::Restore, error });
+    let of_topics = response.topics.iter().enumerate().flat_map(|(index, topic)| {
+        of_restored_topic(topic).into_iter().map(move |failed| ItemError { index, ..failed })
+    });
+    of_job.chain(of_topics).collect()
 }
 
 #[cfg(test)]
@@ -168,5 +260,36 @@ mod tests {
             }
         }
         assert!(fields > 25, "{fields}");
+    }
+
+    /// The status of a write whose records alternate between a partition that succeeds and one that fails.
+    fn status_of_write(records: i32) -> (Status, Vec<Detail>) {
+        let error = ApiError::new(thalweg_core::ErrorCode::MessageTooLarge, "\u{e4}".repeat(5_000));
+        let failed = v1::ProduceResult { partition: 1, error: Some(error.to_proto()), ..Default::default() };
+        let positions =
+            (0..records).map(|index| v1::RecordPosition { partition: index % 2, ..Default::default() });
+        let response = v1::ProduceResponse {
+            results: vec![v1::ProduceResult::default(), failed],
+            positions: positions.collect(),
+            ..Default::default()
+        };
+        let status = status(&error.with_others_written(), "ProduceResponse", &response);
+        let details = tonic_types::pb::Status::decode(status.details()).unwrap().details;
+        (status, details)
+    }
+
+    #[test]
+    fn the_status_of_a_large_write_names_each_failed_record_and_fits_the_trailers() {
+        let (status, details) = status_of_write(20_000);
+        let failed = v1::FailedItems::decode(&details.last().unwrap().value[..]).unwrap();
+        assert_eq!(failed.failures[0].items, vec![0b1010_1010; 2_500]);
+        assert!(ApiError::from_status(&status).unwrap().is_after_written());
+        let headers = status.into_http::<()>().into_parts().0.headers;
+        let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
+        assert!(bytes < 8 << 10, "{bytes}");
+
+        let (status, details) = status_of_write(100_000);
+        assert!(status.message().contains("too many items"));
+        assert!(!details.iter().any(|detail| detail.type_url.ends_with("FailedItems")));
     }
 }

@@ -3,15 +3,17 @@
 use crate::harness::{Api, Cluster, Dev, Setup, fetch_request, refused, within};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use prost_reflect::prost::Message;
+use prost_reflect::prost_types::Any;
 use thalweg_core::partitioner::partition_for_key;
 use thalweg_core::{ErrorCode, TopicId};
 use thalweg_proto::ApiError;
-use thalweg_proto::error::{FAIL_ON_ANY_ERROR_HEADER, MAYBE_WRITTEN_TRAILER, WARNING_HEADER};
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE, MAYBE_WRITTEN_TRAILER};
 use thalweg_proto::v1::{
     self, produce_request::Payload, produce_stream_ack::Outcome, produce_stream_response::Event,
 };
 use tonic::metadata::MetadataMap;
-use tonic::{Code, Request};
+use tonic::{Code, Request, Status};
 
 const SMALL: usize = 5;
 const TOO_LARGE: usize = 5_000;
@@ -28,7 +30,7 @@ fn write(sizes: [usize; 2]) -> v1::ProduceRequest {
 
 fn with_header<T>(message: T, value: &str) -> Request<T> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert(FAIL_ON_ANY_ERROR_HEADER, value.parse().unwrap());
+    request.metadata_mut().insert(ITEM_ERRORS_HEADER, value.parse().unwrap());
     request
 }
 
@@ -36,83 +38,101 @@ fn values<'a>(metadata: &'a MetadataMap, name: &'static str) -> Vec<&'a str> {
     metadata.get_all(name).iter().map(|value| value.to_str().unwrap()).collect()
 }
 
-/// The error of a write on a stream with this value of the header.
-async fn error_on_stream(api: &Api, request: v1::ProduceRequest, header: &str) -> Option<ApiError> {
+/// The message of `thalweg.v1` with this name in the details of a status.
+fn detail<T: Message + Default>(status: &Status, name: &str) -> T {
+    let details = tonic_types::pb::Status::decode(status.details()).unwrap().details;
+    let is_wanted = |detail: &&Any| detail.type_url == format!("type.googleapis.com/thalweg.v1.{name}");
+    T::decode(&details.iter().find(is_wanted).unwrap().value[..]).unwrap()
+}
+
+/// The code and the bitmap of each entry of the status's `FailedItems`.
+fn failed_items(status: &Status) -> Vec<(ErrorCode, Vec<u8>)> {
+    let failures = detail::<v1::FailedItems>(status, "FailedItems").failures.into_iter();
+    failures.map(|one| (ApiError::from_proto(&one.error.unwrap()).code, one.items.to_vec())).collect()
+}
+
+/// The acknowledgement of a write on a stream.
+async fn ack_on_stream(api: &Api, request: v1::ProduceRequest, header: Option<&str>) -> v1::ProduceStreamAck {
     let requests =
         tokio_stream::once(v1::ProduceStreamRequest { produce: Some(request), ..Default::default() });
-    let mut answers =
-        api.producer.clone().produce_stream(with_header(requests, header)).await.unwrap().into_inner();
+    let call = match header {
+        Some(value) => with_header(requests, value),
+        None => Request::new(requests),
+    };
+    let mut answers = api.producer.clone().produce_stream(call).await.unwrap().into_inner();
     loop {
         if let Some(Event::Ack(ack)) = within("an ack", answers.message()).await.unwrap().unwrap().event {
-            return match ack.outcome.unwrap() {
-                Outcome::Response(_) => None,
-                Outcome::Error(error) => Some(ApiError::from_proto(&error)),
-            };
+            return ack;
         }
     }
+}
+
+fn error_of(ack: &v1::ProduceStreamAck) -> Option<ApiError> {
+    match ack.outcome.as_ref().unwrap() {
+        Outcome::Response(_) => None,
+        Outcome::Error(error) => Some(ApiError::from_proto(error)),
+    }
+}
+
+fn offsets(response: &v1::ProduceResponse) -> Vec<i64> {
+    response.positions.iter().map(|position| position.offset).collect()
 }
 
 async fn check_write_without_success(api: &Api) {
     let error =
         refused(api.produce(write([TOO_LARGE; 2])).await, Code::InvalidArgument, ErrorCode::MessageTooLarge);
     assert!(!error.is_after_written(), "{error}");
-    assert_eq!(error_on_stream(api, write([TOO_LARGE; 2]), "false").await, Some(error));
-
-    let unacknowledged = v1::ProduceRequest { acks: v1::Acks::None.into(), ..write([TOO_LARGE; 2]) };
-    let answer = api.producer.clone().produce(with_header(unacknowledged, "true")).await.unwrap();
-    assert_eq!(
-        values(answer.metadata(), WARNING_HEADER)[0],
-        "fail_on_any_error has no effect with ACKS_NONE"
-    );
+    assert_eq!(error_of(&ack_on_stream(api, write([TOO_LARGE; 2]), None).await), Some(error));
     assert_eq!(api.end_offset("t", 0).await, 0);
 }
 
 async fn check_partial_write(api: &Api) {
     let mut producer = api.producer.clone();
     let partial = write([SMALL, TOO_LARGE]);
-    let answer = producer.produce(partial.clone()).await.unwrap();
-    let warning = "partition 1 failed (MESSAGE_TOO_LARGE); check the errors in the response";
-    assert_eq!(values(answer.metadata(), WARNING_HEADER), [warning]);
-    assert!(answer.get_ref().positions.iter().map(|position| position.offset).eq([0, -1]));
-    assert_eq!(error_on_stream(api, partial.clone(), "false").await, None);
+    let status = producer.produce(partial.clone()).await.unwrap_err();
+    assert_eq!(status.code(), Code::InvalidArgument);
+    assert_eq!(values(status.metadata(), MAYBE_WRITTEN_TRAILER), ["true"]);
+    assert_eq!(failed_items(&status), [(ErrorCode::MessageTooLarge, vec![0b10])]);
+    assert_eq!(offsets(&detail(&status, "ProduceResponse")), [0, -1]);
 
-    for (fail_on_any_error, header) in [(true, "false"), (false, "true")] {
-        let request = v1::ProduceRequest { fail_on_any_error, ..partial.clone() };
-        let status = producer.produce(with_header(request.clone(), header)).await.unwrap_err();
-        assert_eq!(status.code(), Code::InvalidArgument);
-        assert_eq!(values(status.metadata(), MAYBE_WRITTEN_TRAILER), ["true"]);
-        assert_eq!(error_on_stream(api, request, header).await, ApiError::from_status(&status));
-    }
-    assert_eq!(api.end_offset("t", 0).await, 6, "each call has written its small record once");
+    let ack = ack_on_stream(api, partial.clone(), None).await;
+    assert_eq!(error_of(&ack), ApiError::from_status(&status));
+    assert_eq!(offsets(&ack.partial_response.unwrap()), [1, -1]);
 
-    let answer = producer.produce(with_header(write([SMALL; 2]), "true")).await.unwrap();
-    assert!(!answer.metadata().contains_key(WARNING_HEADER));
+    let answer = producer.produce(with_header(partial.clone(), ITEM_ERRORS_IN_RESPONSE)).await.unwrap();
+    assert_eq!(offsets(answer.get_ref()), [2, -1]);
+    assert_eq!(error_of(&ack_on_stream(api, partial, Some(ITEM_ERRORS_IN_RESPONSE)).await), None);
+    assert_eq!(api.end_offset("t", 0).await, 4, "each call has written its small record once");
+
+    producer.produce(write([SMALL; 2])).await.unwrap();
     assert_eq!(api.end_offset("t", 1).await, 1);
 }
 
 async fn check_other_items(api: &Api) {
     let mut admin = api.admin.clone();
-    let create = |names: [&str; 2]| v1::CreateTopicsRequest {
+    let create = |names: [&str; 3]| v1::CreateTopicsRequest {
         topics: names.map(|name| v1::NewTopic { name: name.into(), ..Default::default() }).into(),
         validate_only: false,
     };
-    let answer = admin.create_topics(create(["b\u{e4}d\n", "t"])).await.unwrap();
-    let warning = "topic b?d? and 1 more failed (INVALID_TOPIC_NAME); check the errors in the response";
-    assert_eq!(values(answer.metadata(), WARNING_HEADER), [warning]);
-
-    let misspelled = admin.create_topics(with_header(create(["new", "t"]), "yes")).await;
+    let misspelled = admin.create_topics(with_header(create(["a", "b", "c"]), "yes")).await;
     refused(misspelled, Code::InvalidArgument, ErrorCode::InvalidRequest);
-    let partial = admin.create_topics(with_header(create(["new", "t"]), "true")).await;
-    let error = refused(partial, Code::AlreadyExists, ErrorCode::TopicAlreadyExists);
-    assert!(error.message.starts_with("topic t failed: "), "{error}");
-    let both = v1::DescribeTopicsRequest { names: vec!["new".into(), "t".into()] };
-    admin.describe_topics(with_header(both, "true")).await.unwrap();
+
+    let status = admin.create_topics(create(["b\u{e4}d\n", "new", "t"])).await.unwrap_err();
+    assert!(status.message().contains(" and 1 more failed: "), "{status}");
+    let expected = [(ErrorCode::TopicAlreadyExists, vec![0b100]), (ErrorCode::InvalidTopicName, vec![0b1])];
+    assert_eq!(failed_items(&status), expected);
+    assert!(detail::<v1::CreateTopicsResponse>(&status, "CreateTopicsResponse").results[1].topic.is_some());
+    admin.describe_topics(v1::DescribeTopicsRequest { names: vec!["new".into(), "t".into()] }).await.unwrap();
+
+    let answer =
+        admin.create_topics(with_header(create(["new", "other", "t"]), ITEM_ERRORS_IN_RESPONSE)).await;
+    let results = answer.unwrap().into_inner().results;
+    assert!(results.iter().map(|result| result.error.is_some()).eq([true, false, true]));
 }
 
 async fn check_index_of_record_without_key(api: &Api) {
     api.create_topic("compacted", 2, &[("cleanup.policy", "compact")]).await;
-    let mut request =
-        v1::ProduceRequest { topic: "compacted".into(), fail_on_any_error: true, ..write([SMALL; 2]) };
+    let mut request = v1::ProduceRequest { topic: "compacted".into(), ..write([SMALL; 2]) };
     if let Some(Payload::Records(set)) = &mut request.payload {
         set.records.push(v1::Record::default());
     }
@@ -143,7 +163,7 @@ async fn check_topic_ids(api: &Api) {
     let write_to = |form: &[u8]| v1::ProduceRequest { topic_id: form.to_vec().into(), ..write([SMALL; 2]) };
     for form in [id.0.to_vec(), STANDARD.decode(&digits).unwrap(), digits.into_bytes()] {
         api.produce(write_to(&form)).await.unwrap();
-        assert_eq!(error_on_stream(api, write_to(&form), "true").await, None);
+        assert_eq!(error_of(&ack_on_stream(api, write_to(&form), None).await), None);
         let mut fetch = fetch_request("t", 0, 0);
         fetch.partitions[0].topic_id = form.into();
         api.consumer.clone().fetch(fetch).await.unwrap();
@@ -159,7 +179,7 @@ async fn check_topic_ids(api: &Api) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_items_give_a_warning_or_a_status() {
+async fn failed_items_give_a_status_with_each_result() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
     api.create_topic("t", 2, &[("max.message.bytes", "2000")]).await;
@@ -186,7 +206,7 @@ fn forwarded_writes_have_the_same_statuses() {
 
     // The error of the partition without a leader would say that a retry is safe.
     cluster.broker(partitions[1].leader).kill();
-    let request = v1::ProduceRequest { fail_on_any_error: true, timeout_ms: 1_000, ..write([SMALL; 2]) };
+    let request = v1::ProduceRequest { timeout_ms: 1_000, ..write([SMALL; 2]) };
     let status = runtime.block_on(api.produce(request)).unwrap_err();
     assert_eq!(values(status.metadata(), MAYBE_WRITTEN_TRAILER), ["true"], "{status:?}");
 }

@@ -1325,6 +1325,26 @@ pub struct Error {
     #[prost(bool, tag = "10")]
     pub may_fit_later: bool,
 }
+/// A detail of the status of a call in which some items have failed. All items that it does not name have succeeded.
+/// Clients limit the size of a status, so this detail is left out if it exceeds 3,500 bytes: about 25,000 items with one code.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FailedItems {
+    /// One entry for each error code.
+    #[prost(message, repeated, tag = "1")]
+    pub failures: ::prost::alloc::vec::Vec<ItemFailure>,
+}
+/// The items of a call that have failed with the same error code.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ItemFailure {
+    /// The error of the first of these items.
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<Error>,
+    /// A bitmap of the items: the item with the index i has failed if `items\[i / 8\] & (1 << i % 8)` is not 0. Missing bytes
+    /// count as 0. For Produce and Settle, the items are the records or settlements of the request. Otherwise they are
+    /// the results of the response.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub items: ::prost::bytes::Bytes,
+}
 /// The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotLeader {
@@ -1585,6 +1605,9 @@ pub enum ErrorCode {
     OffsetConflict = 71,
     /// As many delayed records wait as a limit allows. This attempt has stored nothing. Status RESOURCE_EXHAUSTED.
     DelayLimitReached = 72,
+    /// The change would break a guarantee, which the message names. Repeat the request with `force` to accept that.
+    /// Status FAILED_PRECONDITION.
+    ForceRequired = 73,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1668,6 +1691,7 @@ impl ErrorCode {
             Self::InvalidRecord => "ERROR_CODE_INVALID_RECORD",
             Self::OffsetConflict => "ERROR_CODE_OFFSET_CONFLICT",
             Self::DelayLimitReached => "ERROR_CODE_DELAY_LIMIT_REACHED",
+            Self::ForceRequired => "ERROR_CODE_FORCE_REQUIRED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1754,6 +1778,7 @@ impl ErrorCode {
             "ERROR_CODE_INVALID_RECORD" => Some(Self::InvalidRecord),
             "ERROR_CODE_OFFSET_CONFLICT" => Some(Self::OffsetConflict),
             "ERROR_CODE_DELAY_LIMIT_REACHED" => Some(Self::DelayLimitReached),
+            "ERROR_CODE_FORCE_REQUIRED" => Some(Self::ForceRequired),
             _ => None,
         }
     }
@@ -1879,7 +1904,7 @@ impl Routing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum IsolationLevel {
-    /// Not set: the same as ISOLATION_LEVEL_READ_UNCOMMITTED.
+    /// Not set: the same as ISOLATION_LEVEL_READ_COMMITTED.
     Unspecified = 0,
     /// All records below the high watermark.
     ReadUncommitted = 1,
@@ -2318,11 +2343,6 @@ pub struct ProduceRequest {
     /// bytes that no other write has, such as a UUID, and repeat it in each retry.
     #[prost(string, tag = "14")]
     pub write_id: ::prost::alloc::string::String,
-    /// Fails the request if any of its partitions fails. Set this unless you check the `error` of each result. The records
-    /// of the other partitions stay written: a status then has `thalweg-maybe-written: true`. No effect with ACKS_NONE. The
-    /// broker that you call must have version 0.11 or later; an older one only sets the errors of the results.
-    #[prost(bool, tag = "15")]
-    pub fail_on_any_error: bool,
     /// Allows the broker to leave `positions` of the answer empty if they follow from its only result: the record with
     /// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
     #[prost(bool, tag = "16")]
@@ -2574,6 +2594,9 @@ pub struct ProduceStreamAck {
     /// After a commit: the producer's identity for the next transaction. Its sequences start at 0.
     #[prost(message, optional, tag = "4")]
     pub next_transaction: ::core::option::Option<InitProducerResponse>,
+    /// With `error`: the result of each partition, if the records of some partitions were written.
+    #[prost(message, optional, tag = "5")]
+    pub partial_response: ::core::option::Option<ProduceResponse>,
     /// The result of the request.
     #[prost(oneof = "produce_stream_ack::Outcome", tags = "2, 3")]
     pub outcome: ::core::option::Option<produce_stream_ack::Outcome>,
@@ -2583,7 +2606,8 @@ pub mod produce_stream_ack {
     /// The result of the request.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Outcome {
-        /// The records were written, except those whose result has an error. Empty for a commit.
+        /// The records were written. Empty for a commit. A result can have an error only if the stream has the header
+        /// `thalweg-item-errors: in-response`.
         #[prost(message, tag = "2")]
         Response(super::ProduceResponse),
         /// The request failed.
@@ -2753,8 +2777,8 @@ pub mod producer_service_client {
             self
         }
         /// Writes plain records, or one encoded batch, to a topic. Answers when the condition that `acks` names is
-        /// met. Fails if no partition has acknowledged its records. If only some have, the status is OK unless the request
-        /// sets `fail_on_any_error`.
+        /// met. Fails if any partition does not acknowledge its records. The records of the other partitions stay written:
+        /// the status then has `thalweg-maybe-written: true`, and its detail FailedItems names the failed records.
         /// Errors: NOT_FOUND, INVALID_ARGUMENT, FAILED_PRECONDITION (leader, sequence, epoch), UNAVAILABLE,
         /// DEADLINE_EXCEEDED.
         pub async fn produce(
@@ -2833,8 +2857,8 @@ pub mod producer_service_server {
     #[async_trait]
     pub trait ProducerService: std::marker::Send + std::marker::Sync + 'static {
         /// Writes plain records, or one encoded batch, to a topic. Answers when the condition that `acks` names is
-        /// met. Fails if no partition has acknowledged its records. If only some have, the status is OK unless the request
-        /// sets `fail_on_any_error`.
+        /// met. Fails if any partition does not acknowledge its records. The records of the other partitions stay written:
+        /// the status then has `thalweg-maybe-written: true`, and its detail FailedItems names the failed records.
         /// Errors: NOT_FOUND, INVALID_ARGUMENT, FAILED_PRECONDITION (leader, sequence, epoch), UNAVAILABLE,
         /// DEADLINE_EXCEEDED.
         async fn produce(
@@ -5901,8 +5925,12 @@ pub struct CreatePartitionsRequest {
     /// Only check the request; change nothing.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
+    /// Adds the partitions although the topic may hold records that depend on the partition of their key or message id.
+    /// Without it, the call then fails with FORCE_REQUIRED, and the message names what would break.
+    #[prost(bool, tag = "5")]
+    pub force: bool,
 }
-/// The result of the change.
+/// The result of the change. It comes after 2.5 s, when all producers of the SDK and the libraries use the new count.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreatePartitionsResponse {
     /// The topic after the change.
@@ -5911,7 +5939,7 @@ pub struct CreatePartitionsResponse {
     /// The version of the metadata that holds the change.
     #[prost(uint64, tag = "2")]
     pub metadata_version: u64,
-    /// The guarantees that the change interrupts, for people to read. Also set with validate_only.
+    /// With `force`: the guarantees that the change breaks, for people to read. Also set with validate_only.
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

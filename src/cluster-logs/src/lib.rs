@@ -49,6 +49,7 @@ pub use read::stored::Fetcher;
 /// fields.
 pub mod api {
     pub use crate::forward::skipped_records;
+    pub use crate::produce::partial::write_failure;
     pub use crate::produce::request::{
         DEFAULT_TIMEOUT, MAX_TIMEOUT_MS, allows_any_broker, check_delays_level, check_level, delay_of,
         has_no_answer, stable_hash,

@@ -191,6 +191,8 @@ codes! {
     OffsetConflict = 71, "OFFSET_CONFLICT", No;
     /// As many delayed records wait as a limit allows.
     DelayLimitReached = 72, "DELAY_LIMIT_REACHED", No;
+    /// The change would break a guarantee, which the message names. The request needs `force`.
+    ForceRequired = 73, "FORCE_REQUIRED", No;
 }
 
 impl ErrorCode {

@@ -25,7 +25,7 @@ pub(super) fn wrap<S>(
             Err(error) => return error.to_status().into_http(),
         };
         let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
-        let inbound = Box::pin(all_normalized(inbound));
+        let inbound = Box::pin(all_normalized(caller.source, inbound));
         zero_copy_body::respond(handler.operations.fetch_stream(caller, inbound))
     })
 }

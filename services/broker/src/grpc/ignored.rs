@@ -31,14 +31,7 @@ fn ignored<const N: usize>(rules: [(bool, &str, &str); N]) -> Warnings {
 
 pub fn produce(request: &v1::ProduceRequest) -> Warnings {
     let is_batch = matches!(request.payload, Some(v1::produce_request::Payload::RecordBatch(_)));
-    ignored([
-        (is_batch && request.compression != 0, "compression", "with record_batch"),
-        (
-            request.fail_on_any_error && request.acks() == v1::Acks::None,
-            "fail_on_any_error",
-            "with ACKS_NONE",
-        ),
-    ])
+    ignored([(is_batch && request.compression != 0, "compression", "with record_batch")])
 }
 
 /// `is_any_broker` is the routing of the stream, which its first request has chosen.

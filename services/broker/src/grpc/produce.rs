@@ -93,9 +93,9 @@ impl Handler {
         converted: Option<Converted>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         let caller = self.caller_of(&request)?;
-        let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
-        prepare_write(request.get_mut(), on_failed);
-        let mut warnings = ignored::produce(request.get_ref());
+        let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
+        prepare_write(request.get_mut());
+        let warnings = ignored::produce(request.get_ref());
         let context =
             trace::of_call(self.operations.tracing(), request.metadata().as_ref(), request.get_ref());
         let writing = self.operations.produce(&caller, request.into_inner());
@@ -109,7 +109,7 @@ impl Handler {
             (_, None) => {}
         }
         let answer = result?;
-        warnings.extend(OnFailedItem::Warn.check(&answer.message)?);
+        on_failed.check_write(&answer.message)?;
         Ok(respond(answer, warnings))
     }
 }

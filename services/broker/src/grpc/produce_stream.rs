@@ -25,17 +25,17 @@ pub(super) fn wrap<S>(
             Ok(caller) => caller,
             Err(error) => return error.to_status().into_http(),
         };
-        let on_failed = match OnFailedItem::of(request.headers()) {
+        let on_failed = match OnFailedItem::of(&caller, request.headers()) {
             Ok(on_failed) => on_failed,
             Err(error) => return error.to_status().into_http(),
         };
         let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
-        let inbound = prepared_writes(inbound, on_failed);
+        let inbound = prepared_writes(inbound);
         let inbound = match caller.source {
             Source::Client => inbound.inspect(ignored::log_once()).boxed(),
             // The broker that forwards the stream has logged the warning.
             Source::Server { .. } => inbound.boxed(),
         };
-        method_override::respond(handler.operations.produce_stream(caller, inbound))
+        method_override::respond(on_failed.check_writes(handler.operations.produce_stream(caller, inbound)))
     })
 }

@@ -29,19 +29,19 @@ use tonic::{Request, Response, Status, Streaming};
 /// implementation as they are.
 macro_rules! service {
     (impl $Service:ident {
-        unary { $($method:ident($Request:ty) -> $Answer:ty $(, $ignored:path)?;)+ }
+        unary { $($method:ident($Request:ty) -> v1::$Answer:ident $(, $ignored:path)?;)+ }
         $($other:tt)*
     }) => {
         #[tonic::async_trait]
         impl $Service for Handler {
-            $(async fn $method(&self, request: Request<$Request>) -> Result<Response<$Answer>, Status> {
+            $(async fn $method(&self, request: Request<$Request>) -> Result<Response<v1::$Answer>, Status> {
                 let mut caller = self.caller_of(&request)?;
-                let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
+                let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
                 caller.fails_on_any_error = on_failed == OnFailedItem::Fail;
                 let mut warnings = ignored::Warnings::new();
                 $(warnings.extend($ignored(request.get_ref()));)?
-                let answer = self.operations.$method(&caller, normalized(request.into_inner())).await?;
-                warnings.extend(on_failed.check(&answer.message)?);
+                let answer = self.operations.$method(&caller, normalized(caller.source, request.into_inner())).await?;
+                warnings.extend(on_failed.check(stringify!($Answer), &answer.message)?);
                 Ok(respond(answer, warnings))
             })+
 
@@ -215,9 +215,9 @@ service!(impl ProducerService {
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Result<Response<MessageStream<v1::ProduceStreamResponse>>, Status> {
         let caller = self.caller_of(&request)?;
-        let on_failed = OnFailedItem::of(request.metadata().as_ref())?;
-        let inbound = prepared_writes(request.into_inner(), on_failed);
-        Ok(Response::new(self.operations.produce_stream(caller, Box::pin(inbound))))
+        let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
+        let inbound = prepared_writes(request.into_inner());
+        Ok(Response::new(on_failed.check_writes(self.operations.produce_stream(caller, Box::pin(inbound)))))
     }
 });
 
@@ -235,7 +235,7 @@ service!(impl ConsumerService {
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> Result<Response<MessageStream<v1::FetchStreamResponse>>, Status> {
         let caller = self.caller_of(&request)?;
-        let inbound = all_normalized(request.into_inner());
+        let inbound = all_normalized(caller.source, request.into_inner());
         Ok(Response::new(self.operations.fetch_stream(caller, Box::pin(inbound))))
     }
 
@@ -247,7 +247,7 @@ service!(impl ConsumerService {
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
         let (caller, warnings) = (self.caller_of(&request)?, ignored::tail(request.get_ref()));
         let is_for_http_api = request.extensions().get::<thalweg_http::Admission>().is_some();
-        let request = normalized(request.into_inner());
+        let request = normalized(caller.source, request.into_inner());
         let message = if is_for_http_api {
             self.operations.uncounted_tail(&caller, request).await?
         } else {
@@ -274,7 +274,8 @@ service!(impl GroupService {
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
         let caller = self.caller_of(&request)?;
         let warnings = ignored::join(&self.operations, &caller, request.get_ref());
-        Ok(respond(self.operations.join(&caller, request.into_inner()).await?, warnings))
+        let request = normalized(caller.source, request.into_inner());
+        Ok(respond(self.operations.join(&caller, request).await?, warnings))
     }
 
     type SubscribeStream = MessageStream<v1::SubscribeResponse>;
@@ -284,7 +285,7 @@ service!(impl GroupService {
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<MessageStream<v1::SubscribeResponse>>, Status> {
         let caller = self.caller_of(&request)?;
-        let inbound = all_normalized(request.into_inner());
+        let inbound = all_normalized(caller.source, request.into_inner());
         Ok(Response::new(self.operations.subscribe(caller, Box::pin(inbound))))
     }
 });

@@ -26,7 +26,7 @@ pub(super) fn wrap<S>(
             Err(error) => return error.to_status().into_http(),
         };
         let inbound = Messages::new(request.into_body(), &budget, max_message_bytes).reporting_cancel();
-        let inbound = Box::pin(all_normalized(inbound));
+        let inbound = Box::pin(all_normalized(caller.source, inbound));
         zero_copy_body::respond(handler.operations.subscribe(caller, inbound))
     })
 }

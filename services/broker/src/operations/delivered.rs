@@ -34,7 +34,7 @@ impl DeliveryCounter {
         caller: &Caller,
         response: &dyn Any,
     ) -> DeliveryCounter {
-        if caller.fails_on_any_error && item_errors::fails_on_request(response) {
+        if caller.fails_on_any_error && item_errors::fails_call(response) {
             return DeliveryCounter(None);
         }
         DeliveryCounter::new(local, caller)

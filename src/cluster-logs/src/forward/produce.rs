@@ -196,7 +196,6 @@ async fn produce_to_many(
     validated: Option<Validated>,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    let fail_on_any_error = request.fail_on_any_error;
     let parts = split(logs, request)?;
     let requests = parts.requests;
     let places = parts.places;
@@ -210,7 +209,7 @@ async fn produce_to_many(
         .await;
     answers.sort_unstable_by_key(|(at, ..)| *at);
     let answers = answers.into_iter().map(|(_, partition, answer)| (partition, answer));
-    merge(answers.collect(), &places, fail_on_any_error)
+    merge(answers.collect(), &places)
 }
 
 /// The time that is left, for `timeout_ms`. At least 1, because 0 means the default.

@@ -103,7 +103,6 @@ struct PendingRequest {
     correlation_id: u64,
     // The client gets no answer.
     without_acks: bool,
-    fail_on_any_error: bool,
     answers: Vec<(i32, Option<PartAnswer>)>,
     places: Vec<(u32, u32)>,
     unanswered: usize,
@@ -331,7 +330,6 @@ impl Forwarding {
         self.pending.push_back(PendingRequest {
             correlation_id,
             without_acks: false,
-            fail_on_any_error: false,
             answers: vec![(-1, Some(Err(error)))],
             places: Vec::new(),
             unanswered: 0,
@@ -348,7 +346,6 @@ impl Forwarding {
         let mut entry = PendingRequest {
             correlation_id,
             without_acks,
-            fail_on_any_error: produce.fail_on_any_error,
             answers: Vec::new(),
             places: Vec::new(),
             unanswered: 0,
@@ -451,7 +448,7 @@ impl Forwarding {
                 let unanswered = || Err(errors::internal("a part was not answered", "no answer"));
                 (partition, answer.unwrap_or_else(unanswered))
             });
-            let merged = merge(answers.collect(), &entry.places, entry.fail_on_any_error);
+            let merged = merge(answers.collect(), &entry.places);
             if entry.without_acks {
                 if let Some(error) = first_error(merged) {
                     self.logs.local.refused_without_acks(&error);

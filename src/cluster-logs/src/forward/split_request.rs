@@ -56,7 +56,6 @@ fn split_by(mut request: v1::ProduceRequest, choose: impl Fn(&v1::Record) -> Par
 pub fn merge(
     mut answers: Vec<(i32, Result<v1::ProduceResponse, ApiError>)>,
     places: &[(u32, u32)],
-    fail_on_any_error: bool,
 ) -> Result<v1::ProduceResponse, ApiError> {
     if answers.len() == 1
         && let Some((_, answer)) = answers.pop()
@@ -94,7 +93,7 @@ pub fn merge(
         ids[*part as usize].get_mut(*at as usize).map(std::mem::take).unwrap_or_default()
     };
     let delay_ids = if has_ids { places.iter().map(id).collect() } else { Vec::new() };
-    partial::conclude(v1::ProduceResponse { results, positions, delay_ids }, fail_on_any_error)
+    partial::conclude(v1::ProduceResponse { results, positions, delay_ids })
 }
 
 #[cfg(test)]
@@ -126,7 +125,7 @@ mod tests {
         let parts = parts(&[5, 3, 5, 5, 3]);
         let sent: Vec<_> = parts.requests.iter().map(|part| (part.partition, part.timeout_ms)).collect();
         assert_eq!(sent, [(Some(5), 7), (Some(3), 7)]);
-        let merged = merge(vec![(5, answer(5, 100, 3)), (3, answer(3, 0, 2))], &parts.places, false).unwrap();
+        let merged = merge(vec![(5, answer(5, 100, 3)), (3, answer(3, 0, 2))], &parts.places).unwrap();
         let positions: Vec<_> = merged.positions.iter().map(|p| (p.partition, p.offset)).collect();
         assert_eq!(positions, [(5, 100), (3, 0), (5, 101), (5, 102), (3, 1)]);
     }
@@ -135,12 +134,9 @@ mod tests {
     fn a_failed_part_does_not_fail_the_others() {
         let parts = parts(&[5, 3]);
         let refused = || Err(ApiError::new(ErrorCode::StorageError, "full"));
-        let merged = merge(vec![(5, refused()), (3, answer(3, 8, 1))], &parts.places, false).unwrap();
+        let merged = merge(vec![(5, refused()), (3, answer(3, 8, 1))], &parts.places).unwrap();
         assert!(merged.results[0].error.is_some() && merged.results[1].error.is_none());
         assert_eq!((merged.positions[0].offset, merged.positions[1].offset), (-1, 8));
-        assert!(
-            merge(vec![(5, refused())], &[(0, 0)], false).is_err(),
-            "the error of the only part fails the call"
-        );
+        assert!(merge(vec![(5, refused())], &[(0, 0)]).is_err(), "the error of the only part fails the call");
     }
 }

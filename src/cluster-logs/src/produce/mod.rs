@@ -45,7 +45,6 @@ pub struct AppendedRequest {
     pub acks: Acks,
     /// How long to wait for these acks.
     pub timeout: Duration,
-    fail_on_any_error: bool,
     parts: Vec<Part>,
     // For each plain record: the index of its part, and its offset relative to the part's first record.
     places: Vec<(u32, i32)>,
@@ -106,14 +105,7 @@ pub fn weight(request: &v1::ProduceRequest) -> usize {
 
 impl ProduceOptions {
     fn appended(&self, parts: Vec<Part>, places: Vec<(u32, i32)>) -> AppendedRequest {
-        AppendedRequest {
-            acks: self.acks,
-            timeout: self.timeout,
-            fail_on_any_error: self.fail_on_any_error,
-            parts,
-            places,
-            delay_ids: Vec::new(),
-        }
+        AppendedRequest { acks: self.acks, timeout: self.timeout, parts, places, delay_ids: Vec::new() }
     }
 }
 
@@ -196,7 +188,7 @@ impl AppendedRequest {
         if is_single || self.acks == Acks::None {
             return Ok(response);
         }
-        partial::conclude(response, self.fail_on_any_error)
+        partial::conclude(response)
     }
 }
 

@@ -15,27 +15,29 @@ pub fn failed_result(partition: i32, error: &ApiError) -> v1::ProduceResult {
     }
 }
 
-/// The response, or an error if all partitions have failed. With `fail_on_any_error`, one is enough.
-pub fn conclude(
-    mut response: v1::ProduceResponse,
-    fail_on_any_error: bool,
-) -> Result<v1::ProduceResponse, ApiError> {
-    let mut errors = Vec::new();
+/// The response, or an error if all partitions have failed.
+pub fn conclude(mut response: v1::ProduceResponse) -> Result<v1::ProduceResponse, ApiError> {
     for result in &mut response.results {
         let Some(field) = &mut result.error else { continue };
         let error = with_index_in_request(ApiError::from_proto(field), result.partition, &response.positions);
         *field = error.to_proto();
-        errors.push(error);
     }
-    let has_success = errors.len() < response.results.len();
-    if has_success && !fail_on_any_error {
-        return Ok(response);
+    match write_failure(&response) {
+        Some(error) if response.results.iter().all(|result| result.error.is_some()) => Err(error),
+        _ => Ok(response),
     }
+}
+
+/// The one error that stands for the failed partitions of a write. It says if other records may be written.
+pub fn write_failure(response: &v1::ProduceResponse) -> Option<ApiError> {
+    let errors = response.results.iter().filter_map(|result| result.error.as_ref());
+    let errors = Vec::from_iter(errors.map(ApiError::from_proto));
     // A final error comes first, because each retry would fail again and repeat the other partitions.
     let rank = |error: &&ApiError| (error.retriable() != Retriable::No, !is_in_doubt(error));
-    let Some(error) = errors.iter().min_by_key(rank).cloned() else { return Ok(response) };
+    let error = errors.iter().min_by_key(rank)?.clone();
+    let has_success = errors.len() < response.results.len();
     let hides_doubt = !is_in_doubt(&error) && errors.iter().any(is_in_doubt);
-    Err(if has_success || hides_doubt { error.with_others_written() } else { error })
+    Some(if has_success || hides_doubt { error.with_others_written() } else { error })
 }
 
 /// Whether records of the partition may be written despite this error.
@@ -58,11 +60,11 @@ mod tests {
     use thalweg_proto::error::MAYBE_WRITTEN_TRAILER;
 
     /// The code of the status for these results, and whether it says that records may be written.
-    fn status(codes: [Option<ErrorCode>; 2], fail_on_any_error: bool) -> Option<(ErrorCode, bool)> {
+    fn status(codes: [Option<ErrorCode>; 2]) -> Option<(ErrorCode, bool)> {
         let results = codes
             .map(|code| code.map(|code| failed_result(0, &ApiError::new(code, "no"))).unwrap_or_default());
         let response = v1::ProduceResponse { results: results.into(), ..Default::default() };
-        let error = conclude(response, fail_on_any_error).err()?;
+        let error = write_failure(&response)?;
         let status = error.to_status();
         Some((error.code, status.metadata().get(MAYBE_WRITTEN_TRAILER).is_some_and(|value| value == "true")))
     }
@@ -76,17 +78,16 @@ mod tests {
             (NotEnoughReplicas, RequestTimedOut, (RequestTimedOut, true)),
             (RequestTimedOut, MessageTooLarge, (MessageTooLarge, true)),
         ] {
-            assert_eq!(status([Some(one), Some(other)], false), Some(expected));
-            assert_eq!(status([Some(other), Some(one)], true), Some(expected));
+            assert_eq!(status([Some(one), Some(other)]), Some(expected));
+            assert_eq!(status([Some(other), Some(one)]), Some(expected));
         }
     }
 
     #[test]
-    fn a_partial_write_fails_only_on_request_and_never_looks_unwritten() {
-        assert_eq!(status([None, None], true), None);
-        assert_eq!(status([None, Some(MessageTooLarge)], false), None);
-        assert_eq!(status([None, Some(MessageTooLarge)], true), Some((MessageTooLarge, true)));
-        assert_eq!(status([Some(Throttled), None], true), Some((WriteInterrupted, true)));
+    fn a_partial_write_fails_and_never_looks_unwritten() {
+        assert_eq!(status([None, None]), None);
+        assert_eq!(status([None, Some(MessageTooLarge)]), Some((MessageTooLarge, true)));
+        assert_eq!(status([Some(Throttled), None]), Some((WriteInterrupted, true)));
     }
 
     #[test]

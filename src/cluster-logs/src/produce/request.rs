@@ -28,8 +28,6 @@ pub struct ProduceOptions {
     pub compression: Compression,
     /// The idempotent producer of plain records.
     pub producer: ProducerStamp,
-    /// Whether the error of one partition fails the whole request.
-    pub fail_on_any_error: bool,
 }
 
 impl ProduceOptions {
@@ -55,7 +53,6 @@ impl ProduceOptions {
             timeout: timeout_of(request),
             compression: compression(request.compression)?,
             producer: producer(request)?,
-            fail_on_any_error: request.fail_on_any_error,
         })
     }
 }

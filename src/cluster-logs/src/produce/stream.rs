@@ -598,6 +598,6 @@ pub fn ack(correlation_id: u64, answer: Result<v1::ProduceResponse, ApiError>) -
         Ok(response) => v1::produce_stream_ack::Outcome::Response(response),
         Err(error) => v1::produce_stream_ack::Outcome::Error(error.to_proto()),
     };
-    let ack = v1::ProduceStreamAck { correlation_id, outcome: Some(outcome), next_transaction: None };
+    let ack = v1::ProduceStreamAck { correlation_id, outcome: Some(outcome), ..Default::default() };
     v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Ack(ack)) }
 }

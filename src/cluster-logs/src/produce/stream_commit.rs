@@ -173,6 +173,11 @@ fn ack(
         }
         Err(error) => (Outcome::Error(error.to_proto()), None),
     };
-    let ack = v1::ProduceStreamAck { correlation_id, outcome: Some(outcome), next_transaction };
+    let ack = v1::ProduceStreamAck {
+        correlation_id,
+        outcome: Some(outcome),
+        next_transaction,
+        partial_response: None,
+    };
     v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Ack(ack)) }
 }
