@@ -329,6 +329,9 @@ impl Users {
         request: v1::AddAccessRulesRequest,
     ) -> Result<v1::AddAccessRulesResponse, ApiError> {
         let rules = rules(request.rules)?;
+        if let Some(mistake) = rules.iter().find_map(AccessRule::name_mistake) {
+            return Err(ApiError::invalid("rules", mistake));
+        }
         let changes: Vec<_> = rules.into_iter().map(AccessChange::AddRule).collect();
         self.change(&changes, caller).await?;
         Ok(v1::AddAccessRulesResponse {})

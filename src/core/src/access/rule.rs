@@ -1,6 +1,7 @@
 //! [`AccessRule`]: allows or denies one operation.
 
 use super::{MAX_RESOURCE_NAME_LEN, Principal};
+use crate::TopicName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -228,6 +229,33 @@ impl AccessRule {
             return Some(format!("names have at most {MAX_RESOURCE_NAME_LEN} bytes"));
         }
         None
+    }
+
+    /// Why the rule matches no name that a resource or a caller is meant to have, if so. A deny rule would then be a
+    /// leak. Such a rule cannot be added, but a stored one can still be read and removed.
+    pub fn name_mistake(&self) -> Option<String> {
+        let name = self.name.as_str();
+        let is_prefix = self.pattern_type == PatternType::Prefixed;
+        let has_outer_space = |text: &str| text.trim() != text;
+        let why = if self.principal.as_str().split_once(':').is_some_and(|(_, who)| has_outer_space(who)) {
+            return Some(format!(
+                "the principal {:?} begins or ends with white space",
+                self.principal.as_str()
+            ));
+        } else if self.resource_type == ResourceType::Cluster || (name == "*" && !is_prefix) {
+            return None;
+        } else if name.ends_with('*') {
+            "* is a wildcard only as the whole name; use a prefix rule without the *".to_owned()
+        } else if name.contains(char::is_control) {
+            "no name has control characters".to_owned()
+        } else if has_outer_space(name) {
+            "it begins or ends with white space".to_owned()
+        } else if self.resource_type == ResourceType::Topic && !(is_prefix && matches!(name, "." | "..")) {
+            format!("{}; write one rule for each topic", TopicName::new(name).err()?)
+        } else {
+            return None;
+        };
+        Some(format!("a rule for the name {name:?} would match no {}: {why}", self.resource_type.plural()))
     }
 }
 

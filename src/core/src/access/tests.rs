@@ -95,6 +95,27 @@ fn running_the_cluster_is_a_part_of_altering_it() {
 }
 
 #[test]
+fn a_name_that_matches_nothing_is_a_mistake() {
+    let is_mistake = |kind_and_pattern: &str, name: &str| {
+        let named =
+            AccessRule { name: name.to_owned(), ..rule(&format!("deny user:a read {kind_and_pattern} t")) };
+        named.name_mistake().is_some()
+    };
+    for name in ["pay ", " pay", "a,b", "pay*", "a*b", "\u{feff}pay", "pay\r", "\u{e4}"] {
+        assert!(is_mistake("topic literal", name) && is_mistake("topic prefixed", name), "{name:?}");
+    }
+    for name in ["pay ", "pay*", "a\nb"] {
+        assert!(is_mistake("group literal", name) && is_mistake("group prefixed", name), "{name:?}");
+    }
+    assert!(is_mistake("topic prefixed", "*") && is_mistake("topic literal", "."));
+    assert!(!is_mistake("topic literal", "*") && !is_mistake("topic prefixed", "."));
+    assert!(!is_mistake("topic literal", "pay.eu-1_a") && !is_mistake("group literal", "my group, EU"));
+    let spaced =
+        AccessRule { principal: "role:ops ".parse().unwrap(), ..rule("deny user:a read topic literal t") };
+    assert!(spaced.name_mistake().is_some());
+}
+
+#[test]
 fn stored_capitals_keep_their_effect_until_they_are_respelled() {
     let small = rule("deny cert:billing all topic literal t");
     let capital = AccessRule { principal: "cert:Billing".to_owned().try_into().unwrap(), ..small.clone() };
