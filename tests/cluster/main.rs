@@ -26,6 +26,7 @@ mod backups;
 mod bad_input;
 mod changing_topics;
 mod cli_contract;
+mod defaults;
 mod delays;
 mod durability;
 mod groups;

@@ -14,8 +14,6 @@ use thalweg_runtime::ServerTls;
 
 /// Partitions of a new topic if the request names no number (`num.partitions`).
 pub const DEFAULT_PARTITIONS: i32 = 1;
-/// Replicas of a new topic if the request names no number (`default.replication.factor`).
-pub const DEFAULT_REPLICATION_FACTOR: i32 = 1;
 /// The leader fences a broker that sends no heartbeat for this long (`broker.session.timeout.ms`).
 pub const BROKER_SESSION: Duration = Duration::from_secs(9);
 /// The leader fences a coordinator that sends no heartbeat for this long.
@@ -110,8 +108,8 @@ pub struct ControllerConfig {
     pub data_dir: PathBuf,
     /// Partitions of a new topic if the request names no number.
     pub default_partitions: i32,
-    /// Replicas of a new topic if the request names no number.
-    pub default_replication_factor: i32,
+    /// Replicas of a new topic if the request names no number. Default: one for each registered broker, up to three.
+    pub default_replication_factor: Option<i32>,
     /// How long a deleted topic can be undeleted. Default 1 day; zero: deletions are final.
     pub deleted_topic_retention: Duration,
     /// The leader fences a broker that sends no heartbeat for this long. Default 9 s.
@@ -164,7 +162,7 @@ impl ControllerConfig {
             advertise: None,
             data_dir,
             default_partitions: DEFAULT_PARTITIONS,
-            default_replication_factor: DEFAULT_REPLICATION_FACTOR,
+            default_replication_factor: None,
             deleted_topic_retention: DELETED_TOPIC_RETENTION,
             broker_session: BROKER_SESSION,
             coordinator_session: COORDINATOR_SESSION,

@@ -1,6 +1,11 @@
 //! Kafka's default partitioner for records with a key.
 
 use crate::PartitionId;
+use std::time::Duration;
+
+/// How long a producer may choose partitions by a topic's partition count, from the moment that it asked for the count.
+/// CreatePartitions answers only after this time, so every later write uses the new count.
+pub const PARTITION_COUNT_LEASE: Duration = Duration::from_secs(2);
 
 /// What a user must know who adds partitions to a topic.
 pub const NEW_PARTITIONS_WARNING: &str = "with new partitions, keys and message ids select other partitions: \

@@ -60,6 +60,12 @@ pub fn may_join_isr(
     safe >= high_watermark && safe >= epoch_start
 }
 
+/// `min.insync.replicas` of a partition with this many replicas, unless its topic sets it. With three replicas, an
+/// acknowledged record survives the loss of any one disk, and writes continue while one broker is down.
+pub const fn default_min_insync(replicas: usize) -> usize {
+    if replicas >= 3 { 2 } else { 1 }
+}
+
 /// The number of replicas that must be in sync for acks=all: `min.insync.replicas`, but at most the number of
 /// replicas. Kafka has the same rule since KIP-966. Otherwise nothing could be written to a topic with fewer
 /// replicas.

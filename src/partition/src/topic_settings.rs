@@ -16,8 +16,8 @@ use thalweg_proto::ApiError;
 pub struct TopicSettings {
     /// `max.message.bytes`: the largest batch that a producer may send, in bytes.
     pub max_message_bytes: usize,
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: usize,
+    /// `min.insync.replicas`. `None` stands for the default.
+    pub min_insync_replicas: Option<usize>,
     /// `compression.type`. `None` stands for `producer`: batches stay as they were sent.
     pub compression: Option<Compression>,
     /// `message.timestamp.type`.

@@ -267,7 +267,7 @@ fn markers_need_as_many_replicas_as_records() {
     let mut leader = Leader::new();
     leader.write(0, 0, Acks::All, true).unwrap();
     leader.role.replicas.push(BrokerId(2));
-    leader.role.settings.min_insync_replicas = 2;
+    leader.role.settings.min_insync_replicas = Some(2);
     let refused = leader.end(0, Outcome::Commit).unwrap_err();
     assert_eq!(refused.code, ErrorCode::NotEnoughReplicas);
     assert_eq!(leader.partition.log().log_end_offset(), Offset(1));

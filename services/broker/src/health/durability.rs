@@ -3,7 +3,6 @@
 use arc_swap::ArcSwap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::config::TopicConfig;
 use thalweg_core::metadata::{MetadataImage, TopicImage};
 use thalweg_core::{MetadataVersion, TopicName};
 use thalweg_proto::v1;
@@ -61,6 +60,7 @@ pub struct Durability {
     brokers: usize,
     /// The fewest replicas of any partition. A reassignment in progress counts as completed.
     replicas: usize,
+    /// The topic's own `min.insync.replicas`, or 1. The default never exceeds the replicas.
     min_insync: usize,
 }
 
@@ -71,7 +71,7 @@ impl Durability {
         Durability {
             brokers: broker_count(image),
             replicas: replicas.min().unwrap_or(0),
-            min_insync: topic.config.min_insync_replicas,
+            min_insync: topic.config.min_insync_replicas.unwrap_or(1),
         }
     }
 
@@ -126,10 +126,10 @@ fn broker_count(image: &MetadataImage) -> usize {
     image.brokers().filter(|broker| !broker.draining).count()
 }
 
-/// The value of `min.insync.replicas` in these valid settings, or its default.
+/// The value of `min.insync.replicas` in these valid settings, or 1.
 fn min_insync_in(settings: &BTreeMap<String, String>) -> usize {
     let set = settings.get(MIN_INSYNC_KEY).and_then(|text| text.trim().parse().ok());
-    set.unwrap_or_else(|| TopicConfig::default().min_insync_replicas)
+    set.unwrap_or(1)
 }
 
 /// Logs the warnings of one request in one line. Kafka's protocol has no field for them.

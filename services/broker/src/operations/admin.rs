@@ -1,24 +1,31 @@
 //! Administration: sends changes to the controllers and waits until they are applied here. Answers queries
 //! from this broker's metadata.
 
+use super::growth::{self, Growth};
 use super::{describe, reassignments};
-use crate::access::{Caller, Source};
+use crate::access::{Caller, Protocol, Source};
 use crate::controller::ControllerLink;
 use crate::health::durability::{self, Durability};
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::MetadataImage;
+use thalweg_core::partitioner::PARTITION_COUNT_LEASE;
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::{ApiError, v1};
 use thalweg_tiering::Tiering;
 use tokio::time::Instant;
+
+/// The time in which other brokers normally learn of a change of the metadata.
+const METADATA_SPREAD: Duration = Duration::from_millis(500);
 
 /// The operations on topics, brokers and controllers.
 pub struct Admin {
     pub(super) local: Arc<LocalBroker>,
     pub(super) controller: Arc<ControllerLink>,
     pub(super) tiering: Arc<Tiering>,
+    pub(super) growth: Growth,
 }
 
 impl Admin {
@@ -114,9 +121,16 @@ impl Admin {
     ) -> Result<v1::CreatePartitionsResponse, ApiError> {
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
+        // Kafka's protocol has no field for a consent or a warning, and its producers have no lease.
+        let is_native = caller.protocol != Protocol::Kafka;
+        let warnings = if is_native { self.check_growth(&request, until).await? } else { Vec::new() };
         let mut answer = self.controller.create_partitions(request, time_left(until)).await?;
+        answer.warnings = warnings;
         if !check_only {
             self.local.wait_applied(answer.metadata_version, until).await?;
+            if is_native {
+                tokio::time::sleep(PARTITION_COUNT_LEASE + METADATA_SPREAD).await;
+            }
             if let Some(topic) = &mut answer.topic
                 && let Some(now) = self.local.engine.metadata.image().topic(&topic.name)
             {
@@ -127,6 +141,26 @@ impl Admin {
             add_warnings(&self.local.engine.metadata.image(), topic);
         }
         Ok(answer)
+    }
+
+    /// The guarantees that the new partitions break. Without `force`, any of them is an error.
+    async fn check_growth(
+        &self,
+        request: &v1::CreatePartitionsRequest,
+        until: Instant,
+    ) -> Result<Vec<String>, ApiError> {
+        // An invalid request gets its own error first.
+        let trial = v1::CreatePartitionsRequest { validate_only: true, ..request.clone() };
+        let valid = self.controller.create_partitions(trial, time_left(until)).await?;
+        self.local.wait_applied(valid.metadata_version, until).await?;
+        let image = self.local.engine.metadata.image();
+        let topic = image.topic(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
+        // The change itself needs the rest of the time.
+        let consequences = self.growth.consequences(topic, Instant::now() + time_left(until) / 4).await;
+        if consequences.is_empty() || request.force {
+            return Ok(consequences);
+        }
+        Err(growth::refusal(&request.topic, &consequences))
     }
 
     pub async fn describe_configs(

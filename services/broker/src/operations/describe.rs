@@ -144,16 +144,19 @@ pub fn metadata(image: &MetadataImage, names: &[String]) -> Result<v1::MetadataR
 
 /// The complete configuration of a topic, or the defaults if `name` is empty.
 pub fn configs(image: &MetadataImage, name: &str) -> Result<v1::DescribeConfigsResponse, ApiError> {
-    let overrides = match name {
-        "" => &Overrides::new(),
-        name => &*image.topic(name).ok_or_else(|| unknown_topic(name))?.overrides,
+    let (overrides, replicas) = match name {
+        "" => (&Overrides::new(), image.default_replication_factor()),
+        name => {
+            let topic = image.topic(name).ok_or_else(|| unknown_topic(name))?;
+            (&*topic.overrides, topic.replication_factor())
+        }
     };
     let configs = described_keys(overrides).map(|key| {
         let set = overrides.get(key.name);
         v1::ConfigEntry {
             name: key.name.to_owned(),
-            value: set.cloned().unwrap_or_else(|| key.default.to_owned()),
-            default_value: key.default.to_owned(),
+            value: set.cloned().unwrap_or_else(|| key.default_for(replicas)),
+            default_value: key.default_for(replicas),
             is_overridden: set.is_some(),
             unit: key.unit.to_string(),
             documentation: key.doc.to_owned(),

@@ -16,6 +16,7 @@ use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_core::metadata::features::{DELAYS_LEVEL, SCHEMAS_LEVEL, TRANSACTIONS_LEVEL};
 use thalweg_core::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use thalweg_core::metadata::{Command, MetadataImage};
+use thalweg_core::replication::default_min_insync;
 use thalweg_core::{ErrorCode, MetadataVersion, TopicId, TopicName};
 use thalweg_proto::ApiError;
 use tokio::sync::watch;
@@ -394,10 +395,10 @@ impl InternalTopicSpec {
 
 fn create(wanted: InternalTopicSpec, id: [u8; 16], seed: u64) -> Command {
     let InternalTopicSpec { name, partitions, replication_factor, .. } = wanted;
-    let min_insync = if replication_factor >= 3 { "2" } else { "1" };
+    let min_insync = default_min_insync(replication_factor.unsigned_abs() as usize).to_string();
     let mut overrides: Overrides = [
         ("cleanup.policy", "compact"),
-        ("min.insync.replicas", min_insync),
+        ("min.insync.replicas", min_insync.as_str()),
         ("segment.bytes", SEGMENT_BYTES),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -537,7 +538,7 @@ mod tests {
         let topic = image.topic(OFFSETS_TOPIC).unwrap();
         assert!(topic.internal);
         assert_eq!((topic.partitions.len(), topic.replication_factor()), (5, 3));
-        assert_eq!((topic.config.min_insync_replicas, topic.config.segment_bytes), (2, 100 << 20));
+        assert_eq!((topic.config.min_insync_replicas, topic.config.segment_bytes), (Some(2), 100 << 20));
         assert_eq!(topic.overrides["cleanup.policy"], "compact");
         assert_eq!(topic.config.max_message_bytes, 8 << 20);
         assert!(image.leases().all(|(_, lease)| lease.coordinator == Some(CoordinatorId(0))));
@@ -552,7 +553,7 @@ mod tests {
         coordinator(&mut image);
         run(&mut image, create(wanted, [1; 16], 2));
         let topic = image.topic(OFFSETS_TOPIC).unwrap();
-        assert_eq!((topic.config.min_insync_replicas, topic.replication_factor()), (1, 1));
+        assert_eq!((topic.config.min_insync_replicas, topic.replication_factor()), (Some(1), 1));
     }
 
     #[test]
@@ -588,7 +589,7 @@ mod tests {
         assert_eq!(next(&image, wanted, true), Next::Nothing);
         let topic = image.topic(TRANSACTIONS_TOPIC).unwrap();
         assert_eq!((topic.partitions.len(), topic.replication_factor()), (50, 3));
-        assert_eq!((topic.config.min_insync_replicas, topic.config.segment_bytes), (2, 100 << 20));
+        assert_eq!((topic.config.min_insync_replicas, topic.config.segment_bytes), (Some(2), 100 << 20));
         assert_eq!(topic.overrides["cleanup.policy"], "compact");
         assert_eq!(topic.overrides["compression.type"], "uncompressed");
         assert!(!topic.config.unclean_leader_election_enable);

@@ -43,7 +43,7 @@ pub fn choose_leaders(
                 .filter_map(|id| Some((*id, *reports.get(id)?.replicas.get(&(topic.id, index))?)))
                 .collect();
             let circumstances = ElectionConditions {
-                min_insync: topic.min_insync(partition),
+                min_insync: partition.min_insync(image.enforced_min_insync(topic)),
                 active: &active,
                 is_new: all_reported && !reports.values().any(|report| report.has_aside(topic.id, index)),
                 unclean,

@@ -15,7 +15,6 @@ use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
 use thalweg_core::metadata::features::UNDELETE_LEVEL;
 use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::metadata::{Command, MetadataImage, TopicImage};
-use thalweg_core::partitioner::NEW_PARTITIONS_WARNING;
 use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName};
 use thalweg_proto::v1::{self, ReplicaAssignment};
 use thalweg_proto::{ApiError, convert};
@@ -30,7 +29,7 @@ const MAX_REQUEST_ID_LEN: usize = 64;
 pub struct Topics {
     quorum: Quorum,
     default_partitions: i32,
-    default_replication_factor: i32,
+    default_replication_factor: Option<i32>,
     deleted_topic_retention: Duration,
 }
 
@@ -101,7 +100,10 @@ impl Topics {
             Some(first) => (count(topic.assignments.len()), count(first.broker_ids.len())),
             None => (
                 topic.partitions.unwrap_or(self.default_partitions),
-                topic.replication_factor.unwrap_or(self.default_replication_factor),
+                topic
+                    .replication_factor
+                    .or(self.default_replication_factor)
+                    .unwrap_or_else(|| count(self.quorum.published().image().default_replication_factor())),
             ),
         }
     }
@@ -156,14 +158,11 @@ impl Topics {
             seed: rand::random(),
         });
         let version = self.change(&command, request.validate_only).await?;
-        if !request.validate_only {
-            // Kafka's protocol has no field for the warning.
-            tracing::warn!(topic = request.topic, "{NEW_PARTITIONS_WARNING}");
-        }
         Ok(v1::CreatePartitionsResponse {
             topic: self.topic(&request.topic),
             metadata_version: version.get(),
-            warnings: vec![NEW_PARTITIONS_WARNING.to_owned()],
+            // The broker adds the warnings.
+            warnings: Vec::new(),
         })
     }
 

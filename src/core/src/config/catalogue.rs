@@ -9,6 +9,7 @@ use super::value::{Kind, Unit, Value};
 use super::without_effect::WITHOUT_EFFECT;
 use crate::batch::TimestampType;
 use crate::metadata::mirror::Successor;
+use crate::replication::default_min_insync;
 
 /// The maximum for sizes that files and the protocol store as signed 32-bit numbers.
 pub(super) const MAX_I32: i64 = i32::MAX as i64;
@@ -43,6 +44,14 @@ impl ConfigKey {
     /// The key with this name.
     pub fn find(name: &str) -> Option<&'static ConfigKey> {
         CATALOGUE.iter().chain(WITHOUT_EFFECT).chain(OTHER_NAMES).find(|key| key.name == name)
+    }
+
+    /// The default value for a topic with this replication factor.
+    pub fn default_for(&self, replicas: usize) -> String {
+        match self.name {
+            "min.insync.replicas" => default_min_insync(replicas).to_string(),
+            _ => self.default.to_owned(),
+        }
     }
 }
 
@@ -206,9 +215,9 @@ catalogue! {
     "min.compaction.lag.ms" at_least(0), Milliseconds, "0",
         Int(number) => config { config.min_compaction_lag_ms = number },
         "The minimum time that a record of a compacted log stays uncompacted.";
-    "min.insync.replicas" between(1, MAX_I32), Replicas, "1",
-        Int(number) => config { config.min_insync_replicas = number as usize },
-        "The number of replicas that must be in sync for an acks=all append to be accepted.";
+    "min.insync.replicas" between(1, MAX_I32), Replicas, "2",
+        Int(number) => config { config.min_insync_replicas = Some(number as usize) },
+        "The number of replicas that must be in sync for an acks=all append to be accepted. With fewer than three replicas, the default is 1.";
     "mirror.replaced.by" Kind::Successor, None, "",
         Text(text) => config { config.replaced_by = Successor::parse(&text) },
         "If set, the topic is read-only, because a mirror of it in another cluster was promoted. That cluster sets it. Remove it only if nobody writes there.";

@@ -174,8 +174,8 @@ pub struct TopicConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`. Default 0.
     pub min_compaction_lag_ms: i64,
-    /// `min.insync.replicas`. Default 1.
-    pub min_insync_replicas: usize,
+    /// `min.insync.replicas`. Default `None`: it [depends on the replicas](crate::replication::default_min_insync).
+    pub min_insync_replicas: Option<usize>,
     /// `preallocate`. Default false.
     pub preallocate: bool,
     /// `remote.log.copy.disable`. Default false.
@@ -249,7 +249,7 @@ impl Default for TopicConfig {
             message_timestamp_type: TimestampType::CreateTime,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
-            min_insync_replicas: 1,
+            min_insync_replicas: None,
             preallocate: false,
             remote_log_copy_disable: false,
             remote_log_delete_on_disable: false,
@@ -382,38 +382,4 @@ pub fn described_keys(overrides: &Overrides) -> impl Iterator<Item = &'static Co
     CATALOGUE
         .iter()
         .chain(WITHOUT_EFFECT.iter().chain(OTHER_NAMES).filter(|key| overrides.contains_key(key.name)))
-}
-
-/// The description of one key, for people.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConfigEntry {
-    /// The key.
-    pub name: &'static str,
-    /// The current value.
-    pub value: String,
-    /// The default.
-    pub default_value: &'static str,
-    /// Whether the key is not set on the topic.
-    pub is_default: bool,
-    /// The description of the key.
-    pub doc: &'static str,
-    /// The unit of the value.
-    pub unit: Unit,
-}
-
-/// All keys with their values for these settings, ordered by name.
-pub fn describe(overrides: &Overrides) -> Vec<ConfigEntry> {
-    described_keys(overrides)
-        .map(|key| {
-            let given = overrides.get(key.name);
-            ConfigEntry {
-                name: key.name,
-                value: given.map_or_else(|| key.default.to_owned(), Clone::clone),
-                default_value: key.default,
-                is_default: given.is_none(),
-                doc: key.doc,
-                unit: key.unit,
-            }
-        })
-        .collect()
 }

@@ -13,7 +13,8 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
     assert!(CATALOGUE.windows(2).all(|pair| pair[0].name < pair[1].name));
     let defaults: Overrides =
         CATALOGUE.iter().map(|key| (key.name.to_owned(), key.default.to_owned())).collect();
-    assert_eq!(TopicConfig::resolve(&defaults), Ok(TopicConfig::default()));
+    let of_three_replicas = TopicConfig { min_insync_replicas: Some(2), ..TopicConfig::default() };
+    assert_eq!(TopicConfig::resolve(&defaults), Ok(of_three_replicas));
     for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {
         assert_eq!(normalize(key.name, key.default).as_deref(), Ok(key.default), "{}", key.name);
         assert!(key.doc.ends_with('.'), "{}", key.name);
@@ -203,21 +204,6 @@ fn settings_of_another_version_stay_readable() {
     assert_eq!(config, TopicConfig { segment_ms: 5, ..TopicConfig::default() });
 }
 
-#[test]
-fn describe_marks_the_settings_of_the_topic() {
-    let entries = describe(&overrides(&[("retention.ms", "5")]));
-    assert_eq!(entries.len(), CATALOGUE.len());
-    let of = |name: &str| entries.iter().find(|entry| entry.name == name).unwrap();
-    assert_eq!(
-        (of("retention.ms").value.as_str(), of("retention.ms").is_default, of("retention.ms").unit.as_str()),
-        ("5", false, "ms")
-    );
-    assert_eq!(of("retention.ms").default_value, "604800000");
-    assert!(of("segment.bytes").is_default);
-    assert_eq!(of("segment.bytes").value, "1073741824");
-}
-
-/// Bug s04: a setting that a call had changed ran commands, or read files.
 #[test]
 fn s04_no_setting_names_a_file_an_address_or_a_command() {
     for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {

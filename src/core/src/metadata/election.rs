@@ -10,7 +10,7 @@
 //! and increases the epochs.
 
 use super::image::PartitionImage;
-use crate::replication::effective_min_insync;
+use crate::replication::{default_min_insync, effective_min_insync};
 use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// The configuration and the broker states that an election depends on.
@@ -20,8 +20,8 @@ pub(super) struct Rules<'a> {
     pub(super) active: &'a dyn Fn(BrokerId) -> bool,
     /// Whether unclean elections are allowed, which may lose records.
     pub(super) unclean: bool,
-    /// `min.insync.replicas`.
-    pub(super) min_insync_replicas: usize,
+    /// `min.insync.replicas`. `None` stands for the default.
+    pub(super) min_insync_replicas: Option<usize>,
 }
 
 /// How much of its data a broker has after a restart.
@@ -227,7 +227,8 @@ fn complete_reassignment(next: &mut PartitionImage, rules: Rules<'_>) {
     }
     let target: Vec<BrokerId> = next.target_replicas().collect();
     let isr: Vec<BrokerId> = next.isr.iter().copied().filter(|id| target.contains(id)).collect();
-    let enough = effective_min_insync(rules.min_insync_replicas, target.len()).min(next.isr.len());
+    let min_insync = rules.min_insync_replicas.unwrap_or(default_min_insync(target.len()));
+    let enough = effective_min_insync(min_insync, target.len()).min(next.isr.len());
     if isr.is_empty() || isr.len() < enough {
         return;
     }

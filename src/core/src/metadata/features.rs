@@ -121,6 +121,9 @@ pub const BACKUP_LEVEL: u16 = 19;
 /// The first feature level with mirrors.
 pub const MIRROR_LEVEL: u16 = 19;
 
+/// The first feature level at which all leaders require two in-sync replicas of three by default.
+pub const MIN_INSYNC_LEVEL: u16 = 20;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -143,6 +146,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
     "records can be delayed, and a write can expect an offset",
     "backups; mirrors; a credential stores who has issued it; message ids; groups wait for their saved offsets; deleted topics can be undeleted; retention can wait for queues; a lost schema registry is restored; delayed records can be rescheduled; dead jobs can be redriven and discarded; queues have pauses, snoozes, job timeouts and totals",
+    "elections rely on the default of two in-sync replicas, so a partition survives the loss of its last in-sync replica",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

@@ -3,6 +3,7 @@
 use super::backup::{BackupState, Restoring};
 use super::counts::PartitionCounts;
 use super::deleted::DeletedTopics;
+use super::features::MIN_INSYNC_LEVEL;
 use super::history::Leadership;
 use super::limits::MAX_HOST_LEN;
 use super::mirror::{MirrorState, TopicMirror};
@@ -26,7 +27,7 @@ use std::sync::Arc;
 /// The newest feature level that this program supports. A feature level guards new commands and changes to
 /// the effect of existing commands: a cluster at an older level keeps the older behaviour until all services
 /// support the new one. See [`super::features`].
-pub const FEATURE_LEVEL: u16 = 19;
+pub const FEATURE_LEVEL: u16 = 20;
 
 /// The address of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -239,6 +240,21 @@ impl MetadataImage {
     /// The feature level in force; 0 before the cluster is initialized.
     pub fn feature_level(&self) -> u16 {
         self.feature_level
+    }
+
+    /// The replicas of a new topic unless anybody names a number: one for each broker, up to three. Brokers that are
+    /// down count too, so that an outage does not make a topic less durable.
+    pub fn default_replication_factor(&self) -> usize {
+        self.brokers().filter(|broker| !broker.draining).count().clamp(1, 3)
+    }
+
+    /// The `min.insync.replicas` of a topic on which elections can rely. `None` stands for the default. Below
+    /// [`MIN_INSYNC_LEVEL`], some leaders may commit records with one replica unless the topic forbids it.
+    pub fn enforced_min_insync(&self, topic: &TopicImage) -> Option<usize> {
+        match topic.config.min_insync_replicas {
+            None if self.feature_level < MIN_INSYNC_LEVEL => Some(1),
+            setting => setting,
+        }
     }
 
     /// The first producer id that has not been given out yet.

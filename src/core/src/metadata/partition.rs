@@ -1,7 +1,7 @@
 //! The metadata of one partition.
 
 use super::tier::TierState;
-use crate::replication::effective_min_insync;
+use crate::replication::{default_min_insync, effective_min_insync};
 use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
 use serde::{Deserialize, Serialize};
 
@@ -78,8 +78,9 @@ impl PartitionImage {
     /// The number of replicas that must be in sync for acks=all and for the high watermark to advance, given
     /// `min.insync.replicas`. Never more than the number of replicas. Replicas that are being added do not
     /// count, so that adding replicas does not block the partition.
-    pub fn min_insync(&self, min_insync_replicas: usize) -> usize {
-        effective_min_insync(min_insync_replicas, self.settled_replicas().count())
+    pub fn min_insync(&self, setting: Option<usize>) -> usize {
+        let replicas = self.settled_replicas().count();
+        effective_min_insync(setting.unwrap_or(default_min_insync(replicas)), replicas)
     }
 
     /// Whether a clean election may choose this replica if it is active, because it has all committed

@@ -87,18 +87,39 @@ pub(super) fn to_set<'a>(
 
 /// The settings that are set on a topic.
 async fn of_topic(call: &Call, topic: &str) -> Result<Overrides, ApiError> {
+    Ok(overrides_in(&entries_of(call, topic).await?))
+}
+
+async fn entries_of(call: &Call, topic: &str) -> Result<Vec<v1::ConfigEntry>, ApiError> {
     // For the empty name, the operation would answer with the defaults.
     check_name(topic)?;
-    let all = call
+    Ok(call
         .operations
         .describe_configs(v1::DescribeConfigsRequest { topic: topic.to_owned() })
         .await?
-        .configs;
-    Ok(all.into_iter().filter(|entry| entry.is_overridden).map(|entry| (entry.name, entry.value)).collect())
+        .configs)
+}
+
+fn overrides_in(entries: &[v1::ConfigEntry]) -> Overrides {
+    let set = entries.iter().filter(|entry| entry.is_overridden);
+    set.map(|entry| (entry.name.clone(), entry.value.clone())).collect()
+}
+
+/// All settings of an existing topic.
+async fn described_topic(call: &Call, topic: &str) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    let entries = entries_of(call, topic).await?;
+    let default_of = |key: &ConfigKey| match entries.iter().find(|entry| entry.name == key.name) {
+        Some(entry) => entry.default_value.clone(),
+        None => key.default.to_owned(),
+    };
+    Ok(described(&overrides_in(&entries), default_of))
 }
 
 /// All settings of a topic on which these are set.
-pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
+pub(super) fn described(
+    set: &Overrides,
+    default_of: impl Fn(&ConfigKey) -> String,
+) -> Vec<DescribeConfigsResourceResult> {
     let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT).chain(OTHER_NAMES);
     // Kafka refuses these if a tool copies the defaults to it.
     let is_unknown_to_kafka = |name: &str| {
@@ -123,7 +144,7 @@ pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
         let value = set.get(key.name);
         message!(DescribeConfigsResourceResult {
             name: key.name.into(),
-            value: Some(value.map_or(key.default, String::as_str).into()),
+            value: Some(value.cloned().unwrap_or_else(|| default_of(key)).into()),
             config_source: if value.is_some() { FROM_TOPIC } else { FROM_DEFAULT },
             config_type,
             documentation: Some(key.doc.into()),
@@ -144,7 +165,7 @@ pub(crate) async fn describe_configs(
         .filter(|one| seen.insert((one.resource_type, one.resource_name.to_string())));
     for DescribeConfigsResource { resource_type, resource_name, configuration_keys, .. } in distinct {
         let found = match resource_type {
-            TOPIC => of_topic(call, &resource_name).await.map(|set| described(&set)),
+            TOPIC => described_topic(call, &resource_name).await,
             // The empty name stands for settings that were changed for all brokers at run time.
             BROKER if resource_name.is_empty() => {
                 call.operations.check(Operation::DescribeConfigs, Resource::CLUSTER).map(|()| Vec::new())

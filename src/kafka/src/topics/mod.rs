@@ -151,9 +151,16 @@ fn new_topic(call: &Call, topic: &CreatableTopic) -> Result<v1::NewTopic, ApiErr
 fn created(call: &Call, wanted: &v1::NewTopic, result: v1::CreateTopicResult) -> CreatableTopicResult {
     let set =
         wanted.configs.iter().filter_map(|(key, value)| Some((key.clone(), normalize(key, value).ok()?)));
-    let configs = configs::described(&Overrides::from_iter(set)).into_iter().map(|one| {
-        message!(CreatableTopicConfigs { name: one.name, value: one.value, config_source: one.config_source })
-    });
+    let replicas = result.replication_factor.unsigned_abs() as usize;
+    let configs = configs::described(&Overrides::from_iter(set), |key| key.default_for(replicas))
+        .into_iter()
+        .map(|one| {
+            message!(CreatableTopicConfigs {
+                name: one.name,
+                value: one.value,
+                config_source: one.config_source
+            })
+        });
     let unused_id = || Uuid::from_bytes(call.operations.random().to_be_bytes());
     message!(CreatableTopicResult {
         topic_id: result.topic.as_ref().map_or_else(unused_id, topic_id),
@@ -258,6 +265,8 @@ pub(crate) async fn add_partitions(
                 .map(|one| v1::ReplicaAssignment { broker_ids: one.broker_ids })
                 .collect(),
             validate_only: request.validate_only,
+            // Kafka adds partitions without asking.
+            force: true,
         });
         let (error_code, error_message) = codes::of(&added.await, codes::of_topic);
         results.push(message!(CreatePartitionsTopicResult { name: topic.name, error_code, error_message }));

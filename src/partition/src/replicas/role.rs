@@ -5,6 +5,7 @@ use crate::topic_settings::TopicSettings;
 use thalweg_core::metadata::PartitionImage;
 use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::metadata::tier::TierState;
+use thalweg_core::replication::default_min_insync;
 use thalweg_core::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// What the metadata says about a partition.
@@ -62,13 +63,14 @@ impl Role {
 
     /// The part that [`LeaderState`](crate::replicas::leader_state::LeaderState) needs.
     pub(super) fn leader_metadata(&self) -> LeaderMetadata<'_> {
+        let settled = self.replicas.iter().filter(|id| !self.adding.contains(id)).count();
         LeaderMetadata {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             replicas: &self.replicas,
             adding: &self.adding,
             isr: &self.isr,
-            min_insync_replicas: self.settings.min_insync_replicas,
+            min_insync_replicas: self.settings.min_insync_replicas.unwrap_or(default_min_insync(settled)),
             write_caching: self.settings.write_caching,
         }
     }

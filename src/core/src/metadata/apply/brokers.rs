@@ -84,7 +84,13 @@ fn update_partitions(
             () if topic.config.write_caching && !closed_cleanly => ReturnedData::Uncertain,
             () => ReturnedData::Complete,
         };
-        election::after_registration(partition, command.id, returned, disks_are_back, rules(topic, &active))
+        election::after_registration(
+            partition,
+            command.id,
+            returned,
+            disks_are_back,
+            rules(image, topic, &active),
+        )
     });
     drop(active);
     put_changes(image, changes);
@@ -113,7 +119,7 @@ pub(super) fn fence(image: &mut MetadataImage, broker: BrokerRef) -> Result<Resp
     put(image, registration);
     let active = is_active_in(image);
     let changes = find_changes(image, |partition, topic| {
-        election::after_fencing(partition, broker.id, rules(topic, &active))
+        election::after_fencing(partition, broker.id, rules(image, topic, &active))
     });
     drop(active);
     put_changes(image, changes);
@@ -134,7 +140,7 @@ pub(super) fn unfence(image: &mut MetadataImage, broker: BrokerRef) -> Result<Re
     let active = is_active_in(image);
     let changes = find_changes(image, |partition, topic| match partition.is_online() {
         true => None,
-        false => election::elect_if_offline(partition, rules(topic, &active)),
+        false => election::elect_if_offline(partition, rules(image, topic, &active)),
     });
     drop(active);
     put_changes(image, changes);
@@ -151,7 +157,7 @@ pub(super) fn begin_shutdown(image: &mut MetadataImage, broker: BrokerRef) -> Re
     // The broker may repeat the request, because another replica may have caught up since.
     let active = is_active_in(image);
     let changes = find_changes(image, |partition, topic| {
-        election::after_shutdown_request(partition, broker.id, rules(topic, &active))
+        election::after_shutdown_request(partition, broker.id, rules(image, topic, &active))
     });
     drop(active);
     put_changes(image, changes);

@@ -180,5 +180,5 @@ fn undeleted_partition(
         tier: before.tier.clone(),
     };
     let active = is_active_in(image);
-    election::elect_if_offline(&offline, rules(&deleted.topic, &active)).unwrap_or(offline)
+    election::elect_if_offline(&offline, rules(image, &deleted.topic, &active)).unwrap_or(offline)
 }

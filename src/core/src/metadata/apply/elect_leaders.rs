@@ -19,7 +19,7 @@ pub(super) fn elect(image: &mut MetadataImage, command: &ElectLeaders) -> Result
     }
     let active = is_active_in(image);
     let rule = |partition: &PartitionImage, topic: &TopicImage| {
-        let rules = rules(topic, &active);
+        let rules = rules(image, topic, &active);
         if !command.unclean {
             election::elect_preferred(partition, rules)
         } else if partition.is_online() {

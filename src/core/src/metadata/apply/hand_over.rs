@@ -41,7 +41,7 @@ fn hand_over_one(
     }
     let active = is_active_in(image);
     // Never an unclean election, even if the topic allows it: the leader is alive and has the records.
-    let rules = Rules { unclean: false, ..rules(topic, &active) };
+    let rules = Rules { unclean: false, ..rules(image, topic, &active) };
     let after = election::after_hand_over(before, &command.successors, command.damaged, rules);
     drop(active);
     let Some(after) = after else {

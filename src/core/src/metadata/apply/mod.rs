@@ -227,11 +227,11 @@ fn existing_partition<'a>(
 }
 
 /// The configuration and the broker states for an election. `active` comes from [`is_active_in`].
-fn rules<'a>(topic: &TopicImage, active: &'a dyn Fn(BrokerId) -> bool) -> Rules<'a> {
+fn rules<'a>(image: &MetadataImage, topic: &TopicImage, active: &'a dyn Fn(BrokerId) -> bool) -> Rules<'a> {
     Rules {
         active,
         unclean: topic.config.unclean_leader_election_enable,
-        min_insync_replicas: topic.config.min_insync_replicas,
+        min_insync_replicas: image.enforced_min_insync(topic),
     }
 }
 

@@ -104,7 +104,7 @@ fn alter_one(image: &mut MetadataImage, command: &AlterPartition) -> Result<Part
     let wanted: BTreeSet<BrokerId> = command.isr.iter().map(|member| member.id).collect();
     let isr = before.replicas.iter().copied().filter(|id| wanted.contains(id)).collect();
     let active = is_active_in(image);
-    let after = election::after_isr_change(before, isr, rules(topic, &active));
+    let after = election::after_isr_change(before, isr, rules(image, topic, &active));
     drop(active);
     let now = after.as_ref().unwrap_or(before);
     let state = PartitionState {

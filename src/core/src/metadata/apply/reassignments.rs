@@ -52,7 +52,7 @@ fn reassign_one(image: &mut MetadataImage, command: &PartitionMove) -> Result<()
     next.elr.retain(|id| next.replicas.contains(id));
 
     let active = is_active_in(image);
-    let rules = rules(topic, &active);
+    let rules = rules(image, topic, &active);
     let leader_goes = before.is_online() && !next.replicas.contains(&before.leader);
     if next.isr.is_empty() || (leader_goes && !next.isr.iter().any(|id| active(*id))) {
         let message = format!(

@@ -142,7 +142,7 @@ fn elect(image: &mut MetadataImage, command: &ElectRecovered) -> Result<Response
         // Below this level, the image must be the one that older controllers compute. There, a reassignment
         // whose new replicas are in sync ends with the next change of the ISR.
         let completed = (image.feature_level >= RECOVERY_ENDS_REASSIGNMENTS_LEVEL)
-            .then(|| finish(before, elected_now.clone(), rules(topic, &active)))
+            .then(|| finish(before, elected_now.clone(), rules(image, topic, &active)))
             .flatten();
         let partition = PartitionImage {
             leader_epoch: one.leader_epoch.max(LeaderEpoch(next_epoch)),

@@ -198,8 +198,9 @@ pub(super) fn reconfigure(
         // The change may allow unclean elections, so partitions without a leader may get one. It may also
         // lower min.insync.replicas, so that more records can be committed, which eligible replicas may lack.
         let active = is_active_in(image);
-        let changes =
-            find_changes_of(topic, |partition| election::elect_if_offline(partition, rules(topic, &active)));
+        let changes = find_changes_of(topic, |partition| {
+            election::elect_if_offline(partition, rules(image, topic, &active))
+        });
         drop(active);
         put_changes(image, vec![changes]);
     }

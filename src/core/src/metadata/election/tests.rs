@@ -55,7 +55,7 @@ fn expect(
 ) {
     let listed = ids(active);
     let active = |id| listed.contains(&id);
-    let got = rule(Rules { active: &active, unclean, min_insync_replicas: min });
+    let got = rule(Rules { active: &active, unclean, min_insync_replicas: Some(min) });
     assert_eq!(got.as_ref().map_or_else(|| "same".to_owned(), shown), wanted);
 }
 
@@ -286,7 +286,7 @@ fn a_reassignment_ends_when_all_that_is_new_is_in_sync() {
         let before = moving(before, replicas, adding, removing);
         let listed = ids("1 2 3 4");
         let active = |id| listed.contains(&id);
-        let rules = Rules { active: &active, unclean: false, min_insync_replicas: min };
+        let rules = Rules { active: &active, unclean: false, min_insync_replicas: Some(min) };
         let next = after_isr_change(&before, ids(isr), rules);
         let what = format!("{before:?} -> {isr}");
         assert_eq!(next.as_ref().map_or_else(|| "same".to_owned(), shown), after, "{what}");

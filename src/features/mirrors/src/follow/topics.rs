@@ -256,13 +256,19 @@ impl SourceSettings {
         for key in COPIED_SETTINGS {
             let Some(value) = link.spec.configs.get(key).or(self.0.get(key)) else { continue };
             match config::normalize(key, value) {
-                Ok(value) if ConfigKey::find(key).is_some_and(|known| known.default == value) => {}
+                Ok(value) if is_default(key, &value) && !link.spec.configs.contains_key(key) => {}
                 Ok(value) => _ = copied.insert(key.to_owned(), value),
                 Err(error) => refused.push(error.to_string()),
             }
         }
         (copied, refused)
     }
+}
+
+/// Whether a setting of the source asks for no more than this cluster's default. `min.insync.replicas=1` is Kafka's
+/// default, and must not weaken a copy with three replicas.
+fn is_default(key: &str, value: &str) -> bool {
+    ConfigKey::find(key).is_some_and(|known| known.default_for(1) == value)
 }
 
 /// The settings of these topics, in their order, from the broker that has told the metadata.
