@@ -334,6 +334,8 @@ pub struct FoundOffset {
     pub offset: Option<Offset>,
     /// The log start. `None` if the leader has an older version, which does not report it.
     pub log_start: Option<Offset>,
+    /// The epoch of the leader that has answered.
+    pub leader_epoch: LeaderEpoch,
 }
 
 impl FoundOffset {

@@ -64,9 +64,9 @@ pub struct GroupConfig {
     /// Additional delay for each member of the group, so that a large group that is starting is not assigned
     /// too often. Default 100 µs.
     pub assignment_delay_per_member: Duration,
-    /// How long committed offsets are kept after the group became empty. In a group with members, offsets of
-    /// topics to which no member subscribes are kept for the same time after their commit
-    /// (`offsets.retention.minutes`). Default 7 d.
+    /// How long the offsets of a deleted topic are kept after the group became empty. In a group with members, they
+    /// are kept for this time after their commit, or while a member subscribes to the topic. Offsets of an existing
+    /// topic never expire. Default 7 d.
     pub offsets_retention: Duration,
     /// How often expired offsets are searched (`offsets.retention.check.interval.ms`). Default 10 min.
     pub offsets_check_interval: Duration,

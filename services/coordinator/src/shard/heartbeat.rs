@@ -191,7 +191,11 @@ impl Shard {
         if self.groups.len() < self.config.max_groups {
             return room_for_long_id(id.as_str().len(), self.groups.keys().map(GroupId::as_str));
         }
-        let message = format!("the shard {} has {} groups, the most it can have", self.at, self.groups.len());
+        let message = format!(
+            "the shard {} has {} groups, the most it can have; delete unused groups, or raise --shard-max-groups",
+            self.at,
+            self.groups.len()
+        );
         Err(Refusal::new(ErrorCode::Throttled, message))
     }
 

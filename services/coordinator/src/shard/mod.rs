@@ -30,6 +30,7 @@ mod group_entry;
 mod heartbeat;
 mod held_reads;
 mod mirrored_offsets;
+mod missing_epochs;
 mod mixed;
 mod offsets;
 mod pending_replies;

@@ -229,7 +229,10 @@ impl Shard {
         };
         if is_new {
             if self.offsets + new.len() >= self.config.max_offsets {
-                let message = format!("the shard {} has as many offsets as it can have", self.at);
+                let message = format!(
+                    "the shard {} has as many offsets as it can have; delete unused groups, or raise --shard-max-offsets",
+                    self.at
+                );
                 return Err(Refusal::new(ErrorCode::Throttled, message));
             }
             new.insert(key);
@@ -352,7 +355,7 @@ impl Shard {
         }
         Ok(found
             .into_iter()
-            .map(|((name, partition), offset)| wire::committed(name, *partition, offset))
+            .map(|((name, partition), offset)| wire::committed(name, *partition, offset, rules))
             .collect())
     }
 

@@ -56,6 +56,7 @@ impl Shard {
                 Timer::Offsets => {
                     self.settle_replaced_offsets(topics, now, out);
                     self.expire_offsets(topics, now, out);
+                    self.add_missing_epochs(topics, now, out);
                     self.expire_ended_transactions(now, out);
                     // If the retention is shorter than the check interval, check as often as the retention.
                     let shortest = self.config.offsets_retention.max(Duration::from_secs(1));
@@ -211,9 +212,9 @@ impl Shard {
     }
 
     /// Removes expired offsets. Resets offsets of topics that were created again while no coordinator served
-    /// the shard. Offsets of deleted topics are kept for the usual time, because the topic may be created
-    /// again. They are removed earlier if the shard has many offsets. Offsets of a topic that may be set aside
-    /// or undeleted expire only with their whole group.
+    /// the shard. Only offsets of deleted topics expire. They are kept for the retention time, because the topic may
+    /// be created again, but are removed earlier if the shard has many offsets. Offsets of a topic that may be set
+    /// aside or undeleted stay.
     fn expire_offsets(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let mut known: BTreeMap<TopicName, Option<KnownTopic>> = BTreeMap::new();
         let is_crowded = self.offsets > self.config.max_offsets / 2;
@@ -225,7 +226,6 @@ impl Shard {
         for id in ids {
             let group = self.group(&id);
             let (mut former, mut gone) = (BTreeSet::new(), BTreeSet::new());
-            let mut may_return = BTreeSet::new();
             let pending = group.pending.iter().map(|(at, pending)| (at, &pending.offset));
             for ((name, _), offset) in group.offsets.iter().chain(pending) {
                 let topic = match known.get(name) {
@@ -234,14 +234,13 @@ impl Shard {
                 };
                 match topic {
                     Some(topic) if !offset.is_of(topic.id) => drop(former.insert(name.clone())),
-                    None if may_be_set_aside(name) || self.keeps_for_undelete(offset, topics.image()) => {
-                        may_return.insert(name.clone());
-                    }
-                    None if is_crowded => drop(gone.insert(name.clone())),
-                    _ => {}
+                    Some(_) => {}
+                    None if may_be_set_aside(name) || self.keeps_for_undelete(offset, topics.image()) => {}
+                    None => drop(gone.insert(name.clone())),
                 }
             }
-            let mut changes = group.forget_offsets(|(name, _), _| gone.contains(name));
+            let is_gone = |name: &TopicName| gone.contains(name);
+            let mut changes = group.forget_offsets(|(name, _), _| is_crowded && is_gone(name));
             for name in former {
                 if let Some(topic) = known.get(&name).copied().flatten() {
                     changes.extend(group.follow_topic(&name, Some(topic), topic, now.wall));
@@ -250,18 +249,14 @@ impl Shard {
             self.apply_offsets(&id, changes, topics, now, out);
             let Some(GroupEntry { group, classic, .. }) = self.groups.get(&id) else { continue };
             let retention = self.config.offsets_retention;
-            let mut expired = match classic.state() {
-                GroupState::Empty => group.expire(retention, topics, now.steady),
-                GroupState::Stable => group.expire_unread(retention, now.steady, || classic.subscribed()),
+            let expired = match classic.state() {
+                GroupState::Empty => group.expire(retention, now.steady, topics, is_gone),
+                GroupState::Stable => {
+                    group.expire_unread(retention, now.steady, || classic.subscribed(), is_gone)
+                }
                 // A member that is about to join may read any topic.
                 GroupState::Assigning | GroupState::Reconciling => Vec::new(),
             };
-            if !group.members.is_empty() || classic.state() != GroupState::Empty {
-                // A pattern does not match a topic that is missing, so it would count as not read.
-                expired.retain(
-                    |change| !matches!(change, Change::Offset(name, ..) if may_return.contains(name)),
-                );
-            }
             self.apply(&id, expired, topics, now, out);
         }
         self.deleted_topics = deleted;

@@ -1,6 +1,6 @@
 //! Converts and checks requests, and builds responses.
 
-use super::call::ClientOfCall;
+use super::call::{ClientOfCall, Rules};
 use super::config::GroupConfig;
 use super::topics::ImageTopics;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use thalweg_core::group::heartbeat::MAX_TOPICS;
 use thalweg_core::group::state::Partitions;
 use thalweg_core::group::{
     Attempt, CommittedOffset, Committer, GroupId, GroupState, Heartbeat, InstanceId, MemberEpoch, MemberId,
-    Subscription,
+    OffsetEpoch, Subscription,
 };
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::limits::MAX_RACK_LEN;
@@ -200,12 +200,17 @@ pub(super) fn committed(
     topic: &TopicName,
     partition: PartitionId,
     offset: &CommittedOffset,
+    rules: Rules,
 ) -> v1::CommittedOffset {
+    let leader_epoch = match (OffsetEpoch::decode(offset.leader_epoch), rules) {
+        (OffsetEpoch::Named(epoch), _) | (OffsetEpoch::Inferred(epoch), Rules::Own) => Some(epoch.get()),
+        (OffsetEpoch::Unknown, _) | (OffsetEpoch::Inferred(_), Rules::Kafka) => None,
+    };
     v1::CommittedOffset {
         topic: topic.to_string(),
         partition: partition.get(),
         offset: offset.offset.get(),
-        leader_epoch: Some(offset.leader_epoch.get()).filter(|epoch| *epoch >= 0),
+        leader_epoch,
         metadata: offset.metadata.to_string(),
         committed_at_ms: offset.at.as_millis(),
     }

@@ -180,7 +180,11 @@ fn found_offset(result: &v1::ListOffsetsResult) -> Result<FoundOffset, ApiError>
         return Err(ApiError::from_proto(error));
     }
     let offset = (result.offset >= 0).then_some(Offset(result.offset));
-    Ok(FoundOffset { offset, log_start: result.log_start_offset.map(Offset) })
+    Ok(FoundOffset {
+        offset,
+        log_start: result.log_start_offset.map(Offset),
+        leader_epoch: LeaderEpoch(result.leader_epoch),
+    })
 }
 
 fn missing_result() -> ApiError {

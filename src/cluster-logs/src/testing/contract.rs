@@ -13,7 +13,7 @@ use thalweg_core::batch::BatchIter;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::stored_read::Ends;
 use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, TopicId};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
 use thalweg_proto::ApiError;
 use tokio::time::{Instant, timeout};
 
@@ -229,7 +229,11 @@ pub async fn a_partition_fails_alone(fixture: &impl Fixture) {
 
     let found = logs.offsets(latest([1, 9, 0].map(partition).into())).await.expect("the request is valid");
     let found: Vec<_> = found.into_iter().map(|result| result.map_err(|error| error.code)).collect();
-    let end = |offset| FoundOffset { offset: Some(Offset(offset)), log_start: Some(Offset(0)) };
+    let end = |offset| FoundOffset {
+        offset: Some(Offset(offset)),
+        log_start: Some(Offset(0)),
+        leader_epoch: LeaderEpoch(0),
+    };
     assert_eq!(found, [Ok(end(1)), Err(ErrorCode::UnknownPartition), Ok(end(0))]);
 }
 

@@ -114,7 +114,7 @@ impl MemoryLog {
                 self.timestamps().into_iter().map(|(_, time)| time).max().and_then(first_at)
             }
         };
-        FoundOffset { offset, log_start: Some(self.start) }
+        FoundOffset { offset, log_start: Some(self.start), leader_epoch: LEADER_EPOCH }
     }
 
     /// The offset and the timestamp of each record that is not deleted.

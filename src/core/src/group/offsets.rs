@@ -107,44 +107,50 @@ impl Group {
         Err(Refusal::field(ErrorCode::FencedMemberEpoch, "member_epoch", message))
     }
 
-    /// The changes that delete offsets older than `retention` (KIP-211). A group with members keeps the
-    /// offsets of all subscribed topics, even if there are no new commits. A group without members keeps all
-    /// offsets until it has been empty for this time. A group without members and offsets is deleted
+    /// The changes that delete expired offsets. Only those for which `is_gone` says that their topic is gone for good
+    /// expire. Without any other offset, the group would repeat records, or skip them if it starts at the end. That is
+    /// also true of a partition that is empty now, because records may arrive before the group returns.
+    ///
+    /// The offsets expire when they are older than `retention`, and no member has subscribed to their topic. Without
+    /// members, the group must also have been empty for this time. A group without members and offsets is deleted
     /// immediately. Offsets that are part of an open transaction never expire, and neither does their group.
     pub fn expire(
         &self,
         retention: Duration,
-        topics: &(impl TopicLookup + ?Sized),
         now: Timestamp,
+        topics: &(impl TopicLookup + ?Sized),
+        is_gone: impl Fn(&TopicName) -> bool,
     ) -> Vec<Change> {
         if !self.members.is_empty() {
-            return self.expire_unread(retention, now, || Some(self.subscribed(topics)));
+            return self.expire_unread(retention, now, || Some(self.subscribed(topics)), is_gone);
         }
         let old = |since| is_old(since, retention, now);
         let is_open = self.pending.first_open().is_some();
         if is_open || self.empty_since.is_some_and(|since| !old(since)) && !self.offsets.is_empty() {
             return Vec::new();
         }
-        let mut changes = self.forget_offsets(|_, offset| old(offset.at));
-        if self.offsets.values().all(|offset| old(offset.at)) {
+        let is_expired = |name: &TopicName, offset: &CommittedOffset| old(offset.at) && is_gone(name);
+        let mut changes = self.forget_offsets(|(name, _), offset| is_expired(name, offset));
+        if self.offsets.iter().all(|((name, _), offset)| is_expired(name, offset)) {
             changes.push(Change::Group(None));
         }
         changes
     }
 
-    /// The changes that delete offsets older than `retention` of the topics that no member reads. `subscribed`
-    /// returns the topics that they read, or `None` if those are not known.
+    /// Like [`expire`](Group::expire), for a group with members. `subscribed` returns the topics that they read, or
+    /// `None` if those are not known.
     pub fn expire_unread(
         &self,
         retention: Duration,
         now: Timestamp,
         subscribed: impl FnOnce() -> Option<BTreeSet<TopicName>>,
+        is_gone: impl Fn(&TopicName) -> bool,
     ) -> Vec<Change> {
-        let old = |offset: &CommittedOffset| is_old(offset.at, retention, now);
-        let Some(subscribed) = self.offsets.values().any(old).then(subscribed).flatten() else {
-            return Vec::new();
-        };
-        self.forget_offsets(|(name, _), offset| old(offset) && !subscribed.contains(name))
+        let may_expire =
+            |name: &TopicName, offset: &CommittedOffset| is_old(offset.at, retention, now) && is_gone(name);
+        let is_any = self.offsets.iter().any(|((name, _), offset)| may_expire(name, offset));
+        let Some(subscribed) = is_any.then(subscribed).flatten() else { return Vec::new() };
+        self.forget_offsets(|(name, _), offset| may_expire(name, offset) && !subscribed.contains(name))
     }
 
     /// The new start offsets after a topic has changed since its last known state `before`. The group starts

@@ -3,6 +3,7 @@
 use super::assignor::{Assignor, TopicIdPartition};
 use super::classic::Generation;
 use super::ids::{InstanceId, MemberEpoch, MemberId};
+use super::offset_epoch::OffsetEpoch;
 use super::pending::PendingOffsets;
 use crate::access::Reader;
 use crate::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
@@ -37,7 +38,7 @@ pub struct Group {
     pub pending: PendingOffsets,
     /// The offsets of deleted topics whose names new topics have taken. They return with an undelete.
     pub replaced: BTreeMap<(TopicId, PartitionId), CommittedOffset>,
-    /// The time since which the group has had no members. Offsets expire relative to this time.
+    /// The time since which the group has had no members. Offsets of deleted topics expire relative to this time.
     pub empty_since: Option<Timestamp>,
     /// The last stored generation of members with Kafka's classic protocol. `None` if there are none.
     pub classic: Option<Arc<Generation>>,
@@ -147,7 +148,7 @@ impl Attempt {
 pub struct CommittedOffset {
     /// The next offset to read. Kafka's clients commit a negative one to say that there is none.
     pub offset: Offset,
-    /// The leader epoch of the last record that was read; `NONE` if the client does not know it.
+    /// The leader epoch of the last record that was read, as an encoded [`OffsetEpoch`].
     pub leader_epoch: LeaderEpoch,
     /// The text that the client committed with the offset.
     pub metadata: Arc<str>,
@@ -178,10 +179,9 @@ pub enum GroupState {
 impl CommittedOffset {
     /// The committed offset of a group that starts at the first record of a partition.
     pub fn beginning_of(topic: TopicId, at: Timestamp) -> CommittedOffset {
-        let (offset, leader_epoch) = (Offset::ZERO, LeaderEpoch::NONE);
         CommittedOffset {
-            offset,
-            leader_epoch,
+            offset: Offset::ZERO,
+            leader_epoch: OffsetEpoch::Inferred(LeaderEpoch(0)).encode(),
             metadata: Arc::from(""),
             at,
             topic: Some(topic),

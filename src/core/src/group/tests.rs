@@ -355,7 +355,7 @@ fn new_topics_and_partitions_are_assigned() {
 }
 
 #[test]
-fn offsets_expire_some_time_after_the_last_member_has_left() {
+fn offsets_of_a_deleted_topic_expire_some_time_after_the_last_member_has_left() {
     let mut group = Driver::new(1);
     group.join("a").unwrap();
     group.settle();
@@ -363,11 +363,16 @@ fn offsets_expire_some_time_after_the_last_member_has_left() {
     group.replay(vec![change]);
     let week = Duration::from_secs(7 * 24 * 3600);
     let late = Timestamp(8 * 24 * 3600 * 1000);
-    assert_eq!(group.group.expire(week, &group.world, late), vec![], "a group with members keeps them");
+    assert_eq!(
+        group.group.expire(week, late, &group.world, |_| true),
+        vec![],
+        "a group with members keeps them"
+    );
     assert_eq!(group.group.delete().unwrap_err().code, ErrorCode::GroupNotEmpty);
     group.leave("a", MemberEpoch::LEAVE);
-    assert_eq!(group.group.expire(week, &group.world, Timestamp(1000)), vec![]);
-    let gone = group.group.expire(week, &group.world, late);
+    assert_eq!(group.group.expire(week, Timestamp(1000), &group.world, |_| true), vec![]);
+    assert_eq!(group.group.expire(week, late, &group.world, |_| false), vec![], "the topic exists");
+    let gone = group.group.expire(week, late, &group.world, |_| true);
     group.replay(gone);
     assert!(group.group.offsets.is_empty());
     assert_eq!(group.group, Group::default());

@@ -4,7 +4,7 @@
 //! offsets, and the same caller has no later commit under way. Deletions may not be repeated: the group may
 //! have been created again, and the call was meant for the old one.
 
-use crate::Groups;
+use crate::{Groups, epochs};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::Transaction;
 use thalweg_coordination::ids::Ids;
@@ -50,13 +50,14 @@ pub async fn leave(
     if may_have_run && is_gone { Ok(()) } else { Err(error) }
 }
 
-/// Commits offsets.
+/// Commits offsets, each with a leader epoch.
 pub async fn commit(
     groups: &Groups,
     caller: &Caller,
     group: &GroupId,
-    request: v1::CommitOffsetsRequest,
+    mut request: v1::CommitOffsetsRequest,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
+    epochs::add_missing(groups, caller, &mut request.offsets).await;
     match ask(groups, caller, group, Call::CommitOffsets(request)).await? {
         (Reply::CommitOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
@@ -97,8 +98,9 @@ pub async fn commit_in_transaction(
     group: &GroupId,
     transaction: &Transaction,
     joined: Option<&internal::JoinTransactionReply>,
-    request: v1::CommitOffsetsRequest,
+    mut request: v1::CommitOffsetsRequest,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
+    epochs::add_missing(groups, caller, &mut request.offsets).await;
     let call = Call::CommitTransactionOffsets(internal::CommitTransactionOffsets {
         producer_id: transaction.producer_id.get(),
         producer_epoch: transaction.producer_epoch.get().into(),

@@ -13,6 +13,7 @@ mod call;
 mod check;
 mod classic;
 mod cursor;
+mod epochs;
 mod groups;
 mod in_transaction;
 mod list;

@@ -1,7 +1,7 @@
 //! Heartbeat, Leave, CommitOffsets and FetchOffsets. These requests are checked and passed on to the
 //! coordinator.
 
-use super::{call, check, cursor};
+use super::{call, check, cursor, epochs};
 use crate::Groups;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::{Caller, Protocol};
@@ -271,6 +271,9 @@ pub async fn fetch_offsets(
         && let Some(set_aside) = groups.local.all_set_aside_topics().await
     {
         answer.offsets.retain(|offset| exists(offset) || set_aside.contains_key(&offset.topic));
+    }
+    if caller.protocol == Protocol::Kafka {
+        epochs::rewind_diverged(groups, &group, &mut answer.offsets).await?;
     }
     Ok((answer, charge))
 }

@@ -30,8 +30,8 @@ impl Reset {
     /// Reads the value from a field of a request.
     pub fn of(number: i32, field: &str) -> Result<Reset, ApiError> {
         match v1::OffsetReset::try_from(number) {
-            Ok(v1::OffsetReset::Unspecified | v1::OffsetReset::Latest) => Ok(Reset::Latest),
-            Ok(v1::OffsetReset::Earliest) => Ok(Reset::Earliest),
+            Ok(v1::OffsetReset::Latest) => Ok(Reset::Latest),
+            Ok(v1::OffsetReset::Unspecified | v1::OffsetReset::Earliest) => Ok(Reset::Earliest),
             Ok(v1::OffsetReset::None) => Ok(Reset::None),
             Err(_) => {
                 let message = format!("{number} is not a valid offset reset: 1 latest, 2 earliest, 3 none");
@@ -181,6 +181,7 @@ mod tests {
         };
         let options = Options::of(Some(good.clone()), "options").unwrap();
         assert_eq!((options.member.as_str().len(), options.auto_commit), (36, None));
+        assert_eq!(options.reset, Reset::Earliest);
         let field = |change: &dyn Fn(&mut v1::MemberOptions)| {
             let mut options = good.clone();
             change(&mut options);

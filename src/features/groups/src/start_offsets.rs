@@ -2,7 +2,7 @@
 //! says.
 
 use super::options::Reset;
-use super::{call, check};
+use super::{call, check, epochs};
 use crate::Groups;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -12,8 +12,8 @@ use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef,
 };
 use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::{GroupId, MemberEpoch, MemberId};
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName};
+use thalweg_core::group::{GroupId, MemberEpoch, MemberId, Position};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicName};
 use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
@@ -53,10 +53,19 @@ pub struct Start {
     pub topic: TopicName,
     /// The committed offset, if there is one.
     pub committed: Option<i64>,
-    /// The leader epoch of the records before that offset, if it is known.
+    /// The leader epoch of the records before `next`, if it is known.
     pub epoch: Option<i32>,
     /// The offset to read from. `None` if the member must seek. An error may be temporary.
     pub next: Result<Option<i64>, ApiError>,
+}
+
+impl Start {
+    /// The start of a partition at a result of [`reset`].
+    pub fn of_reset((at, topic): NamedPartition, found: Result<Option<Position>, ApiError>) -> Start {
+        let epoch = found.as_ref().ok().and_then(|found| Some(found.as_ref()?.leader_epoch.get()));
+        let next = found.map(|found| found.map(|position| position.offset.get()));
+        Start { at, topic, committed: None, epoch: epoch.filter(|epoch| *epoch >= 0), next }
+    }
 }
 
 /// Finds the start offsets of partitions. Errors of the whole call: `UNKNOWN_MEMBER`, `FENCED_MEMBER_EPOCH`,
@@ -78,15 +87,15 @@ pub async fn find(
         for (named, offset) in open.iter().zip(reset(groups, caller, query, &open).await) {
             found.insert(named.0, offset);
         }
-        starts.extend(part.iter().map(|named| {
-            let committed = offset(named);
-            let next = match committed {
-                Some((offset, _)) => Ok(Some(offset)),
-                None => found.remove(&named.0).unwrap_or(Ok(None)),
-            };
-            let epoch = committed.and_then(|(_, epoch)| epoch);
-            let committed = committed.map(|(offset, _)| offset);
-            Start { at: named.0, topic: named.1.clone(), committed, epoch, next }
+        starts.extend(part.iter().map(|named| match offset(named) {
+            Some((offset, epoch)) => Start {
+                at: named.0,
+                topic: named.1.clone(),
+                committed: Some(offset),
+                epoch,
+                next: Ok(Some(offset)),
+            },
+            None => Start::of_reset(named.clone(), found.remove(&named.0).unwrap_or(Ok(None))),
         }));
     }
     if query.reset == Reset::Latest {
@@ -173,15 +182,22 @@ pub async fn reset(
     caller: &Caller,
     query: &StartQuery,
     wanted: &[NamedPartition],
-) -> Vec<Result<Option<i64>, ApiError>> {
+) -> Vec<Result<Option<Position>, ApiError>> {
     if wanted.is_empty() {
         return Vec::new();
     }
     let Some(position) = query.reset.query() else { return vec![Ok(None); wanted.len()] };
     match look_up(groups, caller, query, position, wanted).await {
         Ok(results) => {
-            let offset = |found: FoundOffset| Some(found.offset.unwrap_or(Offset::NONE).get());
-            let mut found: Vec<_> = results.into_iter().map(|result| result.map(offset)).collect();
+            let start = |(result, (at, topic)): (Result<FoundOffset, ApiError>, &NamedPartition)| {
+                let found = result?;
+                // A member that starts at the end must notice if the records before it are lost.
+                let has_epoch = position == OffsetQuery::Latest
+                    && epochs::known_epoch(groups, topic.as_str(), at.partition.get()).is_some();
+                let epoch = if has_epoch { found.leader_epoch } else { LeaderEpoch::NONE };
+                Ok(Some(Position::new(found.offset.unwrap_or(Offset::NONE), epoch)))
+            };
+            let mut found: Vec<_> = results.into_iter().zip(wanted).map(start).collect();
             let missing = || Err(errors::internal("a partition was left out", "a short answer"));
             found.resize_with(wanted.len(), missing);
             found

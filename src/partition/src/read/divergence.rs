@@ -25,7 +25,9 @@ pub fn check(partition: &Partition, offset: Offset, last_epoch: Option<i32>) -> 
         return Ok(());
     }
     let log = partition.log();
-    let Some((_, end)) = partition.epoch_end_offset(last) else { return Ok(()) };
+    // If the log has no record of `last` or a later epoch, that epoch has ended at the log's end.
+    let log_end = log.log_end_offset();
+    let end = partition.epoch_end_offset(last).map_or(log_end, |(_, end)| end);
     let parted_at = end.max(partition.log_start());
     // In a later epoch, this broker may have truncated its log.
     if parted_at >= offset || partition.role().leader_epoch != own {

@@ -217,7 +217,7 @@ fn catalogue_23_what_a_member_asks_under_an_old_epoch_is_an_error_never_nothing(
 }
 
 #[test]
-fn catalogue_23_offsets_outlive_a_long_rebalance_and_expire_when_the_group_is_long_empty() {
+fn catalogue_23_offsets_outlive_a_long_rebalance_and_expire_only_after_their_topic() {
     let mut rig = Rig::new(2);
     let (mut a, mut b) = (Client::new("g", "a"), Client::new("g", "b"));
     a.rebalance_ms = 86_400_000;
@@ -238,14 +238,47 @@ fn catalogue_23_offsets_outlive_a_long_rebalance_and_expire_when_the_group_is_lo
         }
     }
     assert_eq!(rig.committed("g"), [(0, 7), (1, 8)], "a group with members keeps its offsets");
-    assert!(!rig.has_group("simple"), "one that never had members does not");
+    assert_eq!(rig.committed("simple"), [(0, 1)], "so does one that never had members");
     let id = a.id.clone();
     assert!(a.leave(&mut rig, -1).is_ok(), "{id}");
     b.leave(&mut rig, -1).unwrap();
+    rig.delete("t");
     rig.pass(7 * DAY - 1);
-    assert_eq!(rig.committed("g"), [(0, 7), (1, 8)]);
+    assert!(rig.has_group("g") && !rig.has_group("simple"));
     rig.pass(600_001);
     assert!(!rig.has_group("g"));
+}
+
+#[test]
+fn an_idle_group_keeps_its_offsets_in_a_full_shard_and_after_a_failover() {
+    let mut rig = Rig::with(2, GroupConfig { max_offsets: 2, ..GroupConfig::default() });
+    let mut a = Client::new("g", "a");
+    a.join(&mut rig).unwrap();
+    a.commit(&mut rig, &[(0, 7), (1, 0)]).unwrap();
+    a.leave(&mut rig, -1).unwrap();
+    rig.pass(40 * DAY);
+    rig.fail_over(rig.records().len());
+    rig.pass(40 * DAY);
+    assert_eq!(rig.committed("g"), [(0, 7), (1, 0)]);
+}
+
+#[test]
+fn a_stored_offset_without_an_epoch_gets_one_that_kafkas_clients_do_not_see() {
+    let mut rig = Rig::new(1);
+    rig.pass(5_000);
+    rig.commit_outside("g", &[(0, 5)]);
+    let fetch = || read(v1::FetchOffsetsRequest { group_id: "g".to_owned(), ..Default::default() });
+    let stored = |rig: &mut Rig, call| match rig.ask(call) {
+        Ok(Reply::FetchOffsets(mut answer)) => answer.offsets.remove(0),
+        other => panic!("{other:?}"),
+    };
+    rig.pass(5_000);
+    let before = stored(&mut rig, fetch());
+    assert_eq!(before.leader_epoch, None, "the image may still be older than the commit");
+    rig.pass(600_000);
+    rig.fail_over(rig.records().len());
+    assert_eq!(stored(&mut rig, ShardCall::OfKafka(Box::new(fetch()))), before);
+    assert_eq!(stored(&mut rig, fetch()), v1::CommittedOffset { leader_epoch: Some(0), ..before });
 }
 
 #[test]
@@ -254,6 +287,7 @@ fn a_changed_clock_expires_no_offsets() {
     rig.commit_outside("before", &[(0, 1)]);
     rig.now.wall = rig.now.wall.saturating_add_millis(400 * DAY as i64);
     rig.commit_outside("after", &[(0, 2)]);
+    rig.delete("t");
     rig.pass(7 * DAY - 1);
     assert!(rig.has_group("before") && rig.has_group("after"));
     rig.pass(600_001);
@@ -371,7 +405,7 @@ fn offsets_of_a_topic_that_may_be_set_aside_stay_when_space_is_short_and_while_t
 }
 
 #[test]
-fn offsets_of_topics_that_a_group_no_longer_reads_expire_though_it_has_members() {
+fn offsets_of_a_topic_that_a_group_no_longer_reads_stay_until_it_is_deleted() {
     let mut rig = Rig::new(1);
     rig.create("u", 1);
     rig.commit_outside("g", &[(0, 5)]);
@@ -385,9 +419,11 @@ fn offsets_of_topics_that_a_group_no_longer_reads_expire_though_it_has_members()
             a.beat(rig).unwrap();
         }
     };
-    days(&mut rig, &mut a, 6);
+    days(&mut rig, &mut a, 8);
     assert_eq!(rig.committed("g"), [(0, 5), (0, 3)]);
-    days(&mut rig, &mut a, 2);
+    rig.delete("u");
+    days(&mut rig, &mut a, 1);
+    assert_eq!(rig.shard.offset_count(), 1);
     assert_eq!(rig.committed("g"), [(0, 5)], "a topic that it reads keeps its offset however quiet it is");
 }
 

@@ -66,7 +66,7 @@ fn partitions_that_were_added_are_read_from_their_beginning() {
 }
 
 #[test]
-fn offsets_of_topics_that_no_member_reads_expire() {
+fn offsets_of_deleted_topics_that_no_member_reads_expire() {
     let mut group = Driver::new(1);
     group.join("a").unwrap();
     group.settle();
@@ -76,7 +76,12 @@ fn offsets_of_topics_that_no_member_reads_expire() {
         group.replay(vec![Change::Offset(topic(name), PartitionId(0), Some(offset.clone()))]);
     }
     let week = Duration::from_secs(7 * 24 * 3600);
-    let expire = |group: &Driver, at| group.group.expire(week, &group.world, Timestamp(at));
+    let expire = |group: &Driver, at| group.group.expire(week, Timestamp(at), &group.world, |_| true);
+    assert_eq!(
+        group.group.expire(week, Timestamp(99 * DAY), &group.world, |_| false),
+        [],
+        "the topics exist"
+    );
     assert_eq!(expire(&group, 6 * DAY), vec![]);
     let gone = |name| Change::Offset(topic(name), PartitionId(0), None);
     assert_eq!(expire(&group, 8 * DAY), [gone("u1"), gone("v1")]);

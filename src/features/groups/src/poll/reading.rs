@@ -392,9 +392,9 @@ impl Polling<'_> {
         for ((at, topic), next) in out_of_range.iter().zip(starts) {
             match (next, self.cursor.partitions.get_mut(at)) {
                 (Ok(Some(next)), Some(state)) => {
-                    has_new_position |= state.next != next;
-                    state.next = next;
-                    state.leader_epoch = -1;
+                    has_new_position |= state.next != next.offset.get();
+                    state.next = next.offset.get();
+                    state.leader_epoch = next.leader_epoch.get();
                 }
                 (Err(error), _) => found.partitions.push(partition_error(topic, *at, &error)),
                 _ => {}

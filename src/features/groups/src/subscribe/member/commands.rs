@@ -200,15 +200,18 @@ impl StreamMember {
             }));
             return Ok(());
         }
-        let (offsets, failures) = match commit.offsets.is_empty() {
+        let (mut offsets, failures) = match commit.offsets.is_empty() {
             true => (self.uncommitted(|_| true), Vec::new()),
             // The member is not in the group, so the whole commit will be refused.
             false if now <= MemberEpoch::JOIN => (commit.offsets, Vec::new()),
             false => self.may_commit(commit.offsets),
         };
         // The client has processed what it commits itself. A later automatic commit must not go back.
-        for offset in &offsets {
+        for offset in &mut offsets {
             if let Some(at) = self.partitions.find(&offset.topic, offset.partition) {
+                // The stream knows the epoch of what it has sent, even if the leader has changed since.
+                let sent = self.partitions.get(&at).filter(|part| offset.offset <= part.next);
+                offset.leader_epoch = offset.leader_epoch.or(sent.and_then(|part| part.epoch));
                 let epoch = offset.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
                 self.positions.done_to(&at, Position::new(Offset(offset.offset), epoch));
             }

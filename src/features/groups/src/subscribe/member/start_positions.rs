@@ -55,7 +55,7 @@ impl StreamMember {
             let named = vec![(at, topic.clone())];
             let mut next = start_offsets::reset(&groups, &caller, &query, &named).await;
             let next = next.pop().unwrap_or(Ok(None));
-            let outcome = Ok(vec![Start { at, topic, committed: None, epoch: None, next }]);
+            let outcome = Ok(vec![Start::of_reset((at, topic), next)]);
             Found { job, named, is_reset: true, outcome }
         }));
     }
@@ -106,7 +106,7 @@ impl StreamMember {
                 }
             };
             part.next = next.unwrap_or(Offset::NONE.get());
-            part.epoch = if next == committed { epoch } else { None };
+            part.epoch = if seek_to.is_none() || next == committed { epoch } else { None };
             part.state = if next.is_some() { State::Reading } else { State::NoOffset };
             if !part.is_announced {
                 part.is_announced = true;
