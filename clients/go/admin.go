@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -44,7 +45,6 @@ type Partition struct {
 // CreateTopic creates a topic. The options may be nil.
 func (c *Client) CreateTopic(ctx context.Context, name string, options *TopicOptions) error {
 	o := orZero(options)
-	c.warnOfUnitlessSettings(o.Configs)
 	// The request id lets the broker recognise a retry.
 	topic := &pb.NewTopic{Name: name, Configs: o.Configs, RequestId: rand.Text()}
 	if o.Partitions != 0 {
@@ -107,9 +107,20 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	return err.orNil()
 }
 
-// GrowTopic adds partitions until the topic has this many. Keys then go to other partitions than before.
+// GrowTopic adds partitions until the topic has this many. Keys then go to other partitions than before. So it fails with
+// FORCE_REQUIRED if the topic may hold records that depend on their key's partition.
 func (c *Client) GrowTopic(ctx context.Context, name string, partitions int32) error {
-	request := &pb.CreatePartitionsRequest{Topic: name, TotalPartitions: partitions}
+	return c.growTopic(ctx, name, partitions, false)
+}
+
+// ForceGrowTopic is like [Client.GrowTopic], but accepts that this breaks the order of keys, deduplication, conditional
+// writes and tombstones for the topic's records.
+func (c *Client) ForceGrowTopic(ctx context.Context, name string, partitions int32) error {
+	return c.growTopic(ctx, name, partitions, true)
+}
+
+func (c *Client) growTopic(ctx context.Context, name string, partitions int32, force bool) error {
+	request := &pb.CreatePartitionsRequest{Topic: name, TotalPartitions: partitions, Force: force}
 	err := c.call(ctx, c.timeout, pb.AdminService_CreatePartitions_FullMethodName, request, &pb.CreatePartitionsResponse{})
 	if err.is("INVALID_PARTITIONS") {
 		if topic, _ := c.DescribeTopic(ctx, name); topic != nil && len(topic.Partitions) == int(partitions) {
@@ -134,7 +145,6 @@ func (c *Client) TopicConfigs(ctx context.Context, name string) (map[string]stri
 
 // ConfigureTopic sets some settings of a topic, and brings the defaults of others back.
 func (c *Client) ConfigureTopic(ctx context.Context, name string, set map[string]string, unset ...string) error {
-	c.warnOfUnitlessSettings(set)
 	request := &pb.AlterConfigsRequest{Topic: name, Set: set, Unset: unset}
 	return c.call(ctx, c.timeout, pb.AdminService_AlterConfigs_FullMethodName, request, &pb.AlterConfigsResponse{}).orNil()
 }
@@ -161,6 +171,9 @@ func (c *Client) GroupLag(ctx context.Context, group string) (lags []PartitionLa
 
 // ResetGroup moves a group without members in these partitions of a topic, or else in all. The zero [Start] is the earliest.
 func (c *Client) ResetGroup(ctx context.Context, group, topic string, to Start, partitions ...int32) error {
+	if err := to.check(); err != nil {
+		return err
+	}
 	position := &pb.ListOffsetsPartition{Spec: cmp.Or(to.spec, pb.OffsetSpec_OFFSET_SPEC_EARLIEST), TimestampMs: to.value}
 	request := &pb.ResetOffsetsRequest{
 		GroupId: group, Topics: []*pb.TopicPartitions{{Topic: topic, Partitions: partitions}},
@@ -168,6 +181,9 @@ func (c *Client) ResetGroup(ctx context.Context, group, topic string, to Start, 
 	}
 	if to.isOffset {
 		request.To = &pb.ResetOffsetsRequest_Offset{Offset: to.value}
+		if err := c.checkWithinLogs(ctx, request); err != nil {
+			return err
+		}
 	}
 	var answer pb.ResetOffsetsResponse
 	err := c.call(ctx, c.timeout, pb.GroupService_ResetOffsets_FullMethodName, request, &answer)
@@ -175,6 +191,20 @@ func (c *Client) ResetGroup(ctx context.Context, group, topic string, to Start, 
 		err = cmp.Or(err, fromField(result.Error))
 	}
 	return err.orNil()
+}
+
+// checkWithinLogs refuses an offset after the end of a partition. The group would skip all records that it has not read.
+func (c *Client) checkWithinLogs(ctx context.Context, reset *pb.ResetOffsetsRequest) *Error {
+	trial := &pb.ResetOffsetsRequest{GroupId: reset.GroupId, Topics: reset.Topics, To: reset.To, DryRun: true}
+	var answer pb.ResetOffsetsResponse
+	err := c.call(ctx, c.timeout, pb.GroupService_ResetOffsets_FullMethodName, trial, &answer)
+	for _, one := range answer.Results {
+		if one.Error == nil && one.After < reset.GetOffset() {
+			text := fmt.Sprintf("%s-%d ends at %d, before %d", one.Topic, one.Partition, one.After, reset.GetOffset())
+			return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
+		}
+	}
+	return err
 }
 
 // metadata returns what the broker knows about a topic. It needs no right to administer, and no controller.

@@ -32,7 +32,7 @@ const (
 	attemptTimeout = 20 * time.Second
 	// A call that has failed for this long logs a warning.
 	warnAfter = 3 * time.Second
-	// The time between two lookups of a topic's number of partitions.
+	// The time between two lookups of a topic's number of partitions, for readers and for messages without a key.
 	metadataAge = 30 * time.Second
 )
 
@@ -43,6 +43,9 @@ type ClientOptions struct {
 	TLS *tls.Config
 	// Token returns the current token, and is called for each request. Default: [TokenFile] of THALWEG_TOKEN_FILE.
 	Token func(context.Context) (string, error)
+	// AllowPlaintextCredentials lets a token go without TLS to an address that is not loopback. Everyone on the network
+	// can then read it. THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true has the same effect.
+	AllowPlaintextCredentials bool
 	// Timeout limits, with retries, calls about topics, reads, and a consumer's last commit. Default 30 s.
 	Timeout time.Duration
 	// Logger gets warnings, and the changes of a consumer's partitions. Default: [slog.Default].
@@ -72,12 +75,10 @@ type Client struct {
 	unflushed sync.Map
 	// The transactional producers with an open transaction, as keys.
 	transacting sync.Map
-	// The options for which a missing unit was logged, as keys.
-	unitless   sync.Map
-	clock      clock
-	failures   failureLog
-	avro, json Codec
-	schemas    schemaCache
+	clock       clock
+	failures    failureLog
+	avro, json  Codec
+	schemas     schemaCache
 	// The newest failure of any call.
 	lastFailure atomic.Pointer[Error]
 	// Ends when Close has flushed.
@@ -89,6 +90,9 @@ type Client struct {
 // string means THALWEG_BOOTSTRAP, or else 127.0.0.1:9292. The options may be nil. The client connects at its first call.
 func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	o := orZero(options)
+	if err := checkUnit("Timeout", o.Timeout); err != nil {
+		return nil, err
+	}
 	transport, err := transportCredentials(o.TLS)
 	if err != nil {
 		return nil, err
@@ -102,13 +106,17 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.failures.log = c.log
-	c.warnIfUnitless("Timeout", o.Timeout)
 	c.avro, c.json, c.schemas.entries = o.Avro, o.JSON, map[schemaKey]*schemaEntry{}
 	c.clock.start(c.ctx)
 	for address := range strings.SplitSeq(cmp.Or(addresses, os.Getenv("THALWEG_BOOTSTRAP"), "127.0.0.1:9292"), ",") {
 		address = strings.TrimSpace(address)
 		if _, port, err := net.SplitHostPort(address); err != nil || port == "" || strings.Contains(address, "/") {
 			return nil, errors.Join(fmt.Errorf("thalweg: each address must be HOST:PORT: %q", address), c.Close())
+		}
+		if c.token != nil && transport.Info().SecurityProtocol != "tls" {
+			if err := checkPlaintext(address, o.AllowPlaintextCredentials); err != nil {
+				return nil, errors.Join(err, c.Close())
+			}
 		}
 		if c.server == nil {
 			c.server = serverAttributes(address)
@@ -170,6 +178,11 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// withItemErrors lets a call in which some items fail have a response. So the library must check the error of each item.
+func withItemErrors(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "thalweg-item-errors", "in-response")
+}
+
 // authorize adds the token to the context of a call.
 func (c *Client) authorize(ctx context.Context) (context.Context, *Error) {
 	if c.token == nil {
@@ -205,7 +218,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, method string,
 	began, maybeWritten, hasWarned := c.clock.now(), false, false
 	var cause *Error
 	for failures := 1; ; failures++ {
-		err := c.attempt(ctx, min(timeout-c.clock.since(began), attemptTimeout), method, request, response)
+		err := c.attempt(withItemErrors(ctx), min(timeout-c.clock.since(began), attemptTimeout), method, request, response)
 		if err == nil {
 			return nil
 		}

@@ -75,11 +75,17 @@ type Consumer struct {
 // Consumer returns a consumer of the topics. The members of the group share their partitions. The options may be nil.
 func (c *Client) Consumer(group string, topics []string, options *ConsumerOptions) *Consumer {
 	o := orZero(options)
-	c.warnIfUnitless("CommitInterval", o.CommitInterval)
-	c.warnIfUnitless("JobTimeout", o.JobTimeout)
-	c.warnIfUnitless("SessionTimeout", o.SessionTimeout)
-	o.CommitInterval, o.JobTimeout = cmp.Or(o.CommitInterval, 5*time.Second), cmp.Or(o.JobTimeout, time.Hour)
+	o.JobTimeout = cmp.Or(o.JobTimeout, time.Hour)
 	return &Consumer{client: c, group: group, topics: slices.Clone(topics), options: o}
+}
+
+// check refuses options that are mistakes.
+func (c *Consumer) check(isTransactional bool) *Error {
+	o := c.options
+	if isTransactional && o.CommitInterval != 0 {
+		return invalid("CommitInterval has no effect in Transform, whose transactions commit the offsets")
+	}
+	return cmp.Or(checkUnit("CommitInterval", o.CommitInterval), checkUnit("JobTimeout", o.JobTimeout), checkUnit("SessionTimeout", o.SessionTimeout))
 }
 
 func (c *Consumer) memberOptions() *pb.MemberOptions {
@@ -104,6 +110,10 @@ func (c *Consumer) memberOptions() *pb.MemberOptions {
 // for the next one. So a break, a return or a panic leaves the current record uncommitted, and the group gets it again.
 func (c *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
+		if err := c.check(false); err != nil {
+			yield(nil, err)
+			return
+		}
 		s, ctx := c.subscribe(ctx, false, false), context.WithoutCancel(ctx)
 		j := s.next(ctx, nil, 1, -1)
 		defer func() {
@@ -130,19 +140,24 @@ func (c *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 //
 // Each transaction commits the sent messages together with the offsets of their input. After an aborted transaction,
 // the handler gets that input again. If the handler fails, the transaction is aborted, and Transform returns HANDLER_FAILED.
+//
+// Of two processes with the same ids, one goes on. With an InstanceID, the later one gets FENCED_INSTANCE. Otherwise the
+// earlier one gets PRODUCER_FENCED.
 func (c *Consumer) Transform(ctx context.Context, producer *TransactionalProducer, handler func(context.Context, *Record, *Transaction) error) error {
 	if handler == nil || producer == nil {
 		return &Error{Code: "INVALID_REQUEST", Message: "the producer or the handler is nil"}
 	}
-	// This ends a transaction of an earlier process, which would hold back the offsets.
-	if err := untilAnswered(ctx, producer.takeTurn); err != nil {
-		return unlessStopped(ctx, err)
+	if err := cmp.Or(c.check(true), producer.sender.mistake); err != nil {
+		return err
 	}
-	producer.turn.release()
 	s := c.subscribe(ctx, true, false)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	go func() {
+		// Taking the id over fences its last process, so the group must first have accepted this one.
+		if err := s.asMember(producer.takeOver); err != nil {
+			s.abandon(nil, err)
+		}
 		timeouts := 0
 		for j := s.next(ctx, nil, transactionRecords, -1); j != nil; j = s.next(ctx, j, transactionRecords, -1) {
 			err := transformJob(ctx, s, j, producer, handler)
@@ -171,6 +186,10 @@ func transformJob(ctx context.Context, s *subscription, j *job, producer *Transa
 			records := j.records[handled : handled+1]
 			handle := func(ctx context.Context) error { return handler(ctx, &records[0], transaction) }
 			if err := s.client.traced(ctx, handlerCall{records: records, group: s.memberOptions.GroupId}, handle); err != nil {
+				// An outage during a Send is retried.
+				if failure, _ := errors.AsType[*Error](err); failure.is("CONNECTION_FAILED") {
+					return failure
+				}
 				return handlerFailed(records, err)
 			}
 		}

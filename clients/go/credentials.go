@@ -8,7 +8,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"os"
+	"strings"
 	"unicode/utf16"
 
 	"google.golang.org/grpc/credentials"
@@ -38,6 +40,18 @@ func readText(path string) ([]byte, error) {
 		units = append(units, order.Uint16(data[at:]))
 	}
 	return []byte(string(utf16.Decode(units))), err
+}
+
+// checkPlaintext refuses to send a token over a network without TLS, unless the application allows that.
+func checkPlaintext(address string, isAllowed bool) error {
+	host, _, _ := net.SplitHostPort(address)
+	// Names other than localhost can have any address.
+	isLoopback := strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	if isLoopback || isAllowed || os.Getenv("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true" {
+		return nil
+	}
+	return fmt.Errorf("thalweg: without TLS, everyone on the network to %s could read the token; set TLS or "+
+		"THALWEG_TLS_CA_FILE, or accept that with AllowPlaintextCredentials or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true", address)
 }
 
 func transportCredentials(config *tls.Config) (credentials.TransportCredentials, error) {

@@ -55,7 +55,7 @@ func dueMs(delay time.Duration, at time.Time) (int64, *Error) {
 	case delay < 0 || delay > maxDelay:
 		return 0, invalid("Delay must be from 0 to 366 days, not %v", delay)
 	case at.IsZero():
-		return (delay + up).Milliseconds(), nil
+		return (delay + up).Milliseconds(), checkUnit("Delay", delay)
 	case at.UTC().Year() < 2001 || time.Until(at) > maxDelay:
 		return 0, invalid("DeliverAt must be from the year 2001 to 366 days from now, not %v", at)
 	}
@@ -103,7 +103,6 @@ type Rescheduling struct {
 // RescheduleDelayed atomically gives the delayed records with this id a new delay, which counts from now. It is ordered
 // after this client's earlier sends.
 func (c *Client) RescheduleDelayed(ctx context.Context, topic, id string, delay time.Duration) (Rescheduling, error) {
-	c.warnIfUnitless("RescheduleDelayed", delay)
 	ms, err := dueMs(delay, time.Time{})
 	if err != nil {
 		return Rescheduling{}, err

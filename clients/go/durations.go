@@ -1,30 +1,36 @@
 package thalweg
 
-import (
-	"strconv"
-	"strings"
-	"time"
+import "time"
+
+const (
+	// Milliseconds before March 1973 can only be meant as seconds, and those after the year 9999 as a smaller unit.
+	firstTimeMs = 100_000_000_000
+	lastTimeMs  = 253_402_300_799_999
+	// A linger is the only duration that makes sense below a millisecond.
+	shortestLinger = 100 * time.Microsecond
 )
 
-// warnIfUnitless warns once for each option whose duration looks like a number without a unit. The compiler accepts
-// "Delay: 60", which means 60 ns.
-func (c *Client) warnIfUnitless(option string, duration time.Duration) {
-	// Durations such as 500*time.Microsecond are meant as they are.
-	isRound := duration%(100*time.Microsecond) == 0
-	if duration <= 0 || duration >= time.Millisecond || isRound {
-		return
-	}
-	if _, hasWarned := c.unitless.LoadOrStore(option, nil); !hasWarned {
-		c.log.Warn("thalweg: a duration without a unit means nanoseconds; multiply it by time.Second", option, duration)
-	}
+// checkUnit refuses a duration that can only be a number without a unit. The compiler accepts "Delay: 60", which means
+// 60 ns.
+func checkUnit(name string, duration time.Duration) *Error {
+	return checkShortest(name, duration, time.Millisecond)
 }
 
-// warnOfUnitlessSettings warns of numbers such as 60 or 86400, which are round as seconds, but not as milliseconds.
-func (c *Client) warnOfUnitlessSettings(settings map[string]string) {
-	for name, value := range settings {
-		number, err := strconv.ParseUint(value, 10, 64)
-		if err == nil && strings.HasSuffix(name, ".ms") && number%60 == 0 && number%1000 != 0 {
-			c.log.Warn("thalweg: a setting without a unit means milliseconds; add s or ms", name, value)
-		}
+func checkShortest(name string, duration, shortest time.Duration) *Error {
+	if duration <= 0 || duration >= shortest {
+		return nil
 	}
+	return invalid("%s is %v, below the minimum of %v; multiply a number by its unit, such as time.Second", name, duration, shortest)
+}
+
+// checkTime refuses milliseconds since the Unix epoch that can only be meant in another unit.
+func checkTime(name string, ms int64) *Error {
+	const text = "%s is %d ms after 1970, which can only be meant as %s"
+	switch {
+	case 0 < ms && ms < firstTimeMs:
+		return invalid(text, name, ms, "seconds; use time.Unix")
+	case ms > lastTimeMs:
+		return invalid(text, name, ms, "a smaller unit; use time.UnixMilli or time.UnixMicro")
+	}
+	return nil
 }

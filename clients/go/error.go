@@ -34,7 +34,7 @@ type Error struct {
 // Error returns the code and the message.
 func (e *Error) Error() string { return e.Code + ": " + e.Message }
 
-// Unwrap returns the error of a handler or of a context, if that was the cause.
+// Unwrap returns the error of a handler, the error of a context, or a server's gRPC status, if that was the cause.
 func (e *Error) Unwrap() error { return e.cause }
 
 // Permanent marks an error of a handler after which further attempts cannot succeed, for example because the record is
@@ -87,7 +87,7 @@ func fromStatus(err error, trailers metadata.MD, address string) *Error {
 		endOffset, _ := strconv.ParseInt(trailer("end-offset"), 10, 64)
 		return &Error{
 			Code: code, Message: s.Message(), Retriable: trailer("retriable") == "true", MaybeWritten: trailer("maybe-written") == "true",
-			EndOffset: endOffset, MayFitLater: trailer("may-fit-later") == "true",
+			EndOffset: endOffset, MayFitLater: trailer("may-fit-later") == "true", cause: err,
 		}
 	}
 	message := fmt.Sprintf("%s: %s: %s", address, s.Code(), s.Message())

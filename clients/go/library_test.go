@@ -5,12 +5,14 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"log/slog"
+	"iter"
 	"os"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
 )
 
 func must(t *testing.T, err error) {
@@ -184,13 +186,89 @@ func TestClosingTheClientEndsAWorkerAndItsHandler(t *testing.T) {
 	expectCode(t, err, "CLOSED")
 }
 
-func TestADurationWithoutAUnitIsLoggedOnce(t *testing.T) {
-	var log strings.Builder
-	client := &Client{log: slog.New(slog.NewTextHandler(&log, nil))}
-	for range 2 {
-		client.Producer("topic", &ProducerOptions{Linger: 500 * time.Microsecond, DeliveryTimeout: 60})
+func TestAnIgnoredErrorOfSendPreventsTheCommit(t *testing.T) {
+	client, topic := withTopic(t)
+	expectCode(t, client.TransactionalProducer(topic, nil).Transact(t.Context(), func(transaction *Transaction) error {
+		transaction.Send(t.Context(), topic, Message{Value: []byte("debit")})
+		transaction.Send(t.Context(), topic, Message{Value: []byte("credit"), Partition: new(int32(7))})
+		return nil
+	}), "TRANSACTION_ABORTED")
+}
+
+func TestTransformGoesOnAfterAnOutageInItsHandler(t *testing.T) {
+	client, topic := withTopic(t)
+	_, err := client.Producer(topic, nil).Send(t.Context(), Message{})
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	calls := 0
+	handler := func(context.Context, *Record, *Transaction) error {
+		if calls++; calls == 1 {
+			return &Error{Code: "CONNECTION_FAILED", Message: "no broker answers", Retriable: true}
+		}
+		stop()
+		return nil
 	}
-	if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "DeliveryTimeout=60ns") {
-		t.Fatal(log.String())
+	must(t, client.Consumer(topic, []string{topic}, nil).Transform(ctx, client.TransactionalProducer(topic, nil), handler))
+}
+
+func TestADurationWithoutAUnitAndAnOptionWithoutAnEffectAreRefused(t *testing.T) {
+	client, topic := withTopic(t)
+	ctx := t.Context()
+	send := func(options ProducerOptions, message Message) error {
+		_, err := client.Producer(topic, &options).Send(ctx, message)
+		return err
 	}
+	run := func(options ConsumerOptions, run BatchOptions) error {
+		return client.Consumer(topic, []string{topic}, &options).RunBatches(ctx, func(context.Context, []*Record) error { return nil }, &run)
+	}
+	_, ofClient := NewClient("", &ClientOptions{Timeout: 30})
+	_, ofRescheduling := client.RescheduleDelayed(ctx, topic, "id", 60)
+	for _, err := range []error{
+		ofClient, ofRescheduling, Retry(60), Snooze(30_000),
+		send(ProducerOptions{Linger: 5}, Message{}),
+		send(ProducerOptions{DeliveryTimeout: 300_000}, Message{}),
+		send(ProducerOptions{}, Message{Delay: 60}),
+		client.TransactionalProducer(topic, &TransactionOptions{TransactionTimeout: 60}).Transact(ctx, nil),
+		run(ConsumerOptions{CommitInterval: 5}, BatchOptions{}),
+		run(ConsumerOptions{JobTimeout: 3600}, BatchOptions{}),
+		run(ConsumerOptions{SessionTimeout: 45}, BatchOptions{}),
+		run(ConsumerOptions{}, BatchOptions{MaxWait: 1}),
+		run(ConsumerOptions{}, BatchOptions{RunOptions: RunOptions{RetryPause: 200}}),
+		run(ConsumerOptions{}, BatchOptions{RunOptions: RunOptions{MaxRetryPause: 10}}),
+	} {
+		if expectCode(t, err, "INVALID_REQUEST"); !strings.Contains(err.Error(), "time.Second") {
+			t.Error(err)
+		}
+	}
+	must(t, send(ProducerOptions{Linger: 500 * time.Microsecond}, Message{}))
+
+	expectCode(t, run(ConsumerOptions{}, BatchOptions{RunOptions: RunOptions{Attempts: 1, RetryPause: time.Second}}), "INVALID_REQUEST")
+	committing := client.Consumer(topic, []string{topic}, &ConsumerOptions{CommitInterval: time.Second})
+	handler := func(context.Context, *Record, *Transaction) error { return nil }
+	expectCode(t, committing.Transform(ctx, client.TransactionalProducer(topic, nil), handler), "INVALID_REQUEST")
+}
+
+func TestAReaderGoesOnAfterTheErrorOfOnePartitionAndAStubFails(t *testing.T) {
+	client, topic := withTopic(t)
+	ctx, producer, admin := t.Context(), client.Producer(topic, nil), pb.NewAdminServiceClient(client.Conn())
+	must(t, client.GrowTopic(ctx, topic, 2))
+	write := func(value string) {
+		_, err := producer.Send(ctx, Message{Value: []byte(value), Partition: new(int32(0))})
+		must(t, errors.Join(err, producer.Flush(ctx)))
+	}
+	next, stop := iter.Pull2(client.Read(ctx, topic, nil))
+	defer stop()
+	write("first")
+	next()
+	write("deleted")
+	write("kept")
+	_, err := admin.DeleteRecords(ctx, &pb.DeleteRecordsRequest{Partitions: []*pb.DeleteRecordsPartition{{Topic: topic, BeforeOffset: 2}}})
+	must(t, err)
+	record, err, _ := next()
+	if must(t, err); string(record.Value) != "kept" {
+		t.Fatalf("got %s", record.Value)
+	}
+	_, err = admin.DescribeTopics(ctx, &pb.DescribeTopicsRequest{Names: []string{topic, "missing"}})
+	expectCode(t, err, "UNKNOWN_TOPIC")
 }

@@ -146,11 +146,12 @@ func (m *member) disconnect() {
 	m.revokeAll()
 }
 
-func (m *member) handle(response *pb.SubscribeResponse) {
+// handle applies an event of the stream. It returns an error that ends the member.
+func (m *member) handle(response *pb.SubscribeResponse) *Error {
 	m.isJoined = m.isJoined || response.GetLost() == nil
 	switch event := response.Event.(type) {
 	case *pb.SubscribeResponse_Records:
-		m.receive(event.Records)
+		return m.receive(event.Records)
 	case *pb.SubscribeResponse_Assigned:
 		m.epoch = event.Assigned.MemberEpoch
 		var assigned []*partitionState
@@ -178,6 +179,7 @@ func (m *member) handle(response *pb.SubscribeResponse) {
 		}
 		m.missingTopics = event.Heartbeat.MissingTopics
 	}
+	return nil
 }
 
 func warnSkipped(log *slog.Logger, at place, first, next int64) {
@@ -360,11 +362,11 @@ func (m *member) stopReading(p *partitionState) {
 	m.grant()
 }
 
-func (m *member) receive(data *pb.PartitionData) {
+func (m *member) receive(data *pb.PartitionData) *Error {
 	at := place{data.Topic, data.Partition}
 	if data.Error != nil {
 		m.log.Warn("thalweg: cannot read a partition; retrying", "partition", at.String(), "error", fromField(data.Error))
-		return
+		return nil
 	}
 	received := chunk{records: decode(data), nextOffset: data.NextOffset, leaderEpoch: -1}
 	if data.LastLeaderEpoch != nil {
@@ -379,7 +381,10 @@ func (m *member) receive(data *pb.PartitionData) {
 	m.credit -= received.size
 	if p := m.partitions[at]; p != nil && p.isReading && data.Tag >= p.lastSeek {
 		if p.isSought && !p.isResumed && len(received.records) > 0 && received.records[0].Offset < p.done {
-			m.log.Warn("thalweg: the offset of a seek does not exist", "partition", at.String(), "offset", p.done, "next", received.records[0].Offset)
+			// The broker has begun again at the first record. Neither that nor the seek may be committed.
+			text := fmt.Sprintf("the seek to %d is after the end of %v", p.done, at)
+			p.done, p.leaderEpoch, p.marked, p.markedEpoch = p.committed, -1, p.committed, -1
+			return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
 		}
 		// An event without records costs no credit, but it takes memory.
 		received.size = max(received.size, recordCredit)
@@ -388,6 +393,7 @@ func (m *member) receive(data *pb.PartitionData) {
 		m.schedule(p)
 	}
 	m.grant()
+	return nil
 }
 
 // count counts queued bytes. It pauses a partition above its share, so that a slow one does not stop the others.

@@ -27,8 +27,9 @@ func (c *Client) Producer(topic string, options *ProducerOptions) *Producer {
 	return &Producer{newSender(c, orZero(options), ""), topic}
 }
 
-// Send copies a message into the buffer, and waits only if the buffer is full. The first call looks the topic up. The
-// context limits these waits, and gives the trace context. It does not cancel a message in the buffer.
+// Send copies a message into the buffer. It waits only for room, and for the topic's number of partitions. That number is
+// looked up at the first call, and for a key or a message id if it is older than 2 s. The context limits these waits, and
+// gives the trace context. It does not cancel a message in the buffer.
 func (p *Producer) Send(ctx context.Context, message Message) (Delivery, error) {
 	return p.sender.send(ctx, p.topic, &message)
 }

@@ -40,7 +40,6 @@ type QueuePartition struct {
 // ConfigureQueue sets some settings of a queue, and brings the defaults of others back. It creates the queue if necessary.
 // A duration is text such as "1h30m", which [time.Duration.String] returns.
 func (c *Client) ConfigureQueue(ctx context.Context, group string, set map[string]string, unset ...string) error {
-	c.warnOfUnitlessSettings(set)
 	request := &pb.ConfigureQueueRequest{GroupId: group, Set: set, Unset: unset}
 	return c.call(ctx, c.timeout, pb.QueueService_ConfigureQueue_FullMethodName, request, &pb.ConfigureQueueResponse{}).orNil()
 }

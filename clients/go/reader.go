@@ -33,12 +33,20 @@ func AtTime(t time.Time) Start {
 	return Start{spec: pb.OffsetSpec_OFFSET_SPEC_TIMESTAMP, value: t.UnixMilli()}
 }
 
+func (s Start) check() *Error {
+	if s.spec != pb.OffsetSpec_OFFSET_SPEC_TIMESTAMP {
+		return nil
+	}
+	return checkTime("the start", s.value)
+}
+
 // ReadOptions are the options of [Client.Read].
 type ReadOptions struct {
 	Start Start
 	// Partitions are the partitions to read. Default: all, including those that are added later.
 	Partitions []int32
 	// UntilEnd stops at the end that the topic has when reading begins. Default: wait for new records.
+	// It first waits for the transactions that are open then, and fails with WAIT_TIMED_OUT after the client's Timeout.
 	UntilEnd bool
 	// ReadUncommitted also gives the records of open and aborted transactions.
 	ReadUncommitted bool
@@ -79,6 +87,9 @@ type reader struct {
 }
 
 func (r *reader) begin(ctx context.Context) *Error {
+	if err := r.options.Start.check(); err != nil {
+		return err
+	}
 	known, err := r.client.metadata(ctx, r.client.timeout, r.topic)
 	if err != nil {
 		return err
@@ -92,11 +103,11 @@ func (r *reader) begin(ctx context.Context) *Error {
 			partitions = append(partitions, one.Partition)
 		}
 	}
-	if r.ends, err = r.offsets(ctx, AtLatest(), partitions...); err != nil {
+	if r.ends, err = r.stableEnds(ctx, partitions); err != nil {
 		return err
 	}
 	start := r.options.Start
-	firsts, err := r.offsets(ctx, start, partitions...)
+	firsts, err := r.offsets(ctx, start, r.options.ReadUncommitted, partitions...)
 	if err != nil {
 		return err
 	}
@@ -117,6 +128,26 @@ func (r *reader) begin(ctx context.Context) *Error {
 	return nil
 }
 
+// stableEnds returns the ends of the partitions. With UntilEnd, these are the ends of all acknowledged records, once no
+// open transaction hides records before them.
+func (r *reader) stableEnds(ctx context.Context, partitions []int32) (map[int32]int64, *Error) {
+	ends, err := r.offsets(ctx, AtLatest(), r.options.UntilEnd || r.options.ReadUncommitted, partitions...)
+	if err != nil || !r.options.UntilEnd {
+		return ends, err
+	}
+	for began := r.client.clock.now(); ; sleep(ctx, readRetryPause) {
+		stable, err := r.offsets(ctx, AtLatest(), r.options.ReadUncommitted, partitions...)
+		held := slices.IndexFunc(partitions, func(index int32) bool { return stable[index] < ends[index] })
+		if err != nil || held < 0 {
+			return ends, err
+		}
+		if r.client.clock.since(began) > r.client.timeout {
+			text := fmt.Sprintf("an open transaction hides records of %s-%d; end it, or read again later", r.topic, partitions[held])
+			return nil, &Error{Code: "WAIT_TIMED_OUT", Message: text, Retriable: true}
+		}
+	}
+}
+
 func (r *reader) add(index int32, offset int64) {
 	r.positions = append(r.positions, &pb.FetchPartition{Topic: r.topic, TopicId: r.topicID, Partition: index, Offset: offset})
 }
@@ -126,8 +157,8 @@ func (r *reader) hasEnded(position *pb.FetchPartition) bool {
 }
 
 // offsets looks a start up. For a start at an offset, it returns the first offsets.
-func (r *reader) offsets(ctx context.Context, start Start, partitions ...int32) (map[int32]int64, *Error) {
-	request := &pb.ListOffsetsRequest{IsolationLevel: isolation(r.options.ReadUncommitted)}
+func (r *reader) offsets(ctx context.Context, start Start, uncommitted bool, partitions ...int32) (map[int32]int64, *Error) {
+	request := &pb.ListOffsetsRequest{IsolationLevel: isolation(uncommitted)}
 	for _, index := range partitions {
 		one := &pb.ListOffsetsPartition{Topic: r.topic, TopicId: r.topicID, Partition: index, Spec: cmp.Or(start.spec, pb.OffsetSpec_OFFSET_SPEC_EARLIEST)}
 		if !start.isOffset {
@@ -203,7 +234,7 @@ func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
 func (r *reader) recover(ctx context.Context, position *pb.FetchPartition, err *Error) *Error {
 	index := position.Partition
 	if err.is("OFFSET_OUT_OF_RANGE") {
-		firsts, lookupErr := r.offsets(ctx, Start{}, index)
+		firsts, lookupErr := r.offsets(ctx, Start{}, r.options.ReadUncommitted, index)
 		if lookupErr != nil {
 			return lookupErr
 		}

@@ -100,6 +100,11 @@ func (m *Message) id() string {
 	return string((&Record{Headers: m.Headers}).Header(messageIDHeader))
 }
 
+// needsCount tells whether the number of partitions decides where the message must go.
+func (m *Message) needsCount() bool {
+	return m.Partition == nil && (m.Key != nil || m.ExpectedOffset != nil || m.id() != "")
+}
+
 // toProto converts the message, and adds the trace context of ctx unless the message has one.
 func (m *Message) toProto(ctx context.Context) *pb.Record {
 	record := &pb.Record{Key: m.Key, Value: m.Value}

@@ -79,10 +79,13 @@ func (r *runner) run(ctx context.Context, c *Consumer) error {
 		return &Error{Code: "INVALID_REQUEST", Message: "Concurrency, Attempts and MaxRecords must not be negative"}
 	case slices.Contains(c.topics, o.DeadLetter):
 		return &Error{Code: "INVALID_REQUEST", Message: "the consumer reads its dead-letter topic, so a failed record would come back for ever"}
+	case o.Attempts == 1 && (o.RetryPause != 0 || o.MaxRetryPause != 0):
+		return invalid("RetryPause and MaxRetryPause have no effect with one attempt")
 	}
-	c.client.warnIfUnitless("RetryPause", r.options.RetryPause)
-	c.client.warnIfUnitless("MaxRetryPause", r.options.MaxRetryPause)
-	c.client.warnIfUnitless("MaxWait", r.options.MaxWait)
+	pauses := cmp.Or(checkUnit("RetryPause", r.options.RetryPause), checkUnit("MaxRetryPause", r.options.MaxRetryPause))
+	if err := cmp.Or(c.check(false), pauses, checkUnit("MaxWait", r.options.MaxWait)); err != nil {
+		return err
+	}
 	r.deadLetters = newSender(c.client, ProducerOptions{Linger: -1, BufferBytes: 64 << 20}, "")
 	// Nothing waits for the dead letters that are left. Their records are not committed.
 	defer r.deadLetters.giveUp(&Error{Code: "CLOSED", Message: "the consumer has stopped"})
@@ -144,7 +147,7 @@ func (r *runner) giveUp(ctx context.Context, records []Record, cause error) (isF
 	if len(records) == 1 {
 		ctx, cancel := r.untilStop(records[0].TraceContext(ctx))
 		defer cancel()
-		err = r.writeOneOf(ctx, deadLetters(&records[0], cause))
+		err = r.writeLetter(ctx, &records[0], cause)
 		return err == nil, unlessStopped(ctx, err)
 	}
 	defer r.handSingly(nil)
@@ -159,48 +162,42 @@ func (r *runner) giveUp(ctx context.Context, records []Record, cause error) (isF
 	return isFinished, err
 }
 
-// deadLetters returns the dead letter of a record, and smaller ones for a topic into which that does not fit.
-func deadLetters(record *Record, cause error) []Message {
-	origin := func(errorBytes int, omitted string) []Header {
-		text := cause.Error()
-		headers := []Header{
-			{"thalweg-dead-letter-topic", []byte(record.Topic)},
-			{"thalweg-dead-letter-partition", fmt.Append(nil, record.Partition)},
-			{"thalweg-dead-letter-offset", fmt.Append(nil, record.Offset)},
-			{"thalweg-dead-letter-error", []byte(strings.ToValidUTF8(text[:min(len(text), errorBytes)], ""))},
-		}
-		if omitted != "" {
-			headers = append(headers, Header{"thalweg-dead-letter-omitted", []byte(omitted)})
-		}
-		return headers
+// deadLetter returns a copy of the record that names its origin and its failure.
+func deadLetter(record *Record, cause error) *Message {
+	text := cause.Error()
+	origin := []Header{
+		{"thalweg-dead-letter-topic", []byte(record.Topic)},
+		{"thalweg-dead-letter-partition", fmt.Append(nil, record.Partition)},
+		{"thalweg-dead-letter-offset", fmt.Append(nil, record.Offset)},
+		{"thalweg-dead-letter-error", []byte(strings.ToValidUTF8(text[:min(len(text), 1000)], ""))},
 	}
-	// A null value would delete the key in a compacted topic.
-	return []Message{
-		{Key: record.Key, Value: record.Value, Headers: slices.Concat(record.Headers, origin(1000, ""))},
-		{Key: record.Key, Value: []byte{}, Headers: slices.Concat(record.Headers, origin(1000, "value"))},
-		{Value: []byte{}, Headers: origin(100, "key,value,headers")},
-	}
+	return &Message{Key: record.Key, Value: record.Value, Headers: slices.Concat(record.Headers, origin)}
 }
 
-// writeOneOf writes the first letter that fits. It waits for the cluster until the context ends.
-func (r *runner) writeOneOf(ctx context.Context, letters []Message) error {
+// writeLetter waits for the cluster until the context ends.
+func (r *runner) writeLetter(ctx context.Context, record *Record, cause error) error {
 	for {
-		delivery, err := r.deadLetters.send(ctx, r.options.DeadLetter, &letters[0])
+		delivery, err := r.deadLetters.send(ctx, r.options.DeadLetter, deadLetter(record, cause))
 		if err == nil {
 			_, err = delivery.Wait(ctx)
 		}
 		failure, _ := errors.AsType[*Error](err)
-		if failure.is("MESSAGE_TOO_LARGE") && len(letters) > 1 {
-			r.member.log.Warn("thalweg: a dead letter does not fit, so it lacks a part of its record", "topic", r.options.DeadLetter)
-			letters = letters[1:]
-		} else if failure == nil || !failure.Retriable || failure.is("UNKNOWN_TOPIC") || !sleep(ctx, time.Second) {
+		if failure.is("MESSAGE_TOO_LARGE") {
+			const text = "the dead letter of %s does not fit; raise max.message.bytes of %s: %s"
+			return &Error{Code: failure.Code, Message: fmt.Sprintf(text, placeOf(record), r.options.DeadLetter, failure.Message)}
+		}
+		if failure == nil || !failure.Retriable || failure.is("UNKNOWN_TOPIC") || !sleep(ctx, time.Second) {
 			return err
 		}
 	}
 }
 
+func placeOf(record *Record) string {
+	return fmt.Sprintf("%s-%d at offset %d", record.Topic, record.Partition, record.Offset)
+}
+
 func handlerFailed(records []Record, cause error) error {
-	text := fmt.Sprintf("%s-%d at offset %d", records[0].Topic, records[0].Partition, records[0].Offset)
+	text := placeOf(&records[0])
 	if len(records) > 1 {
 		text += fmt.Sprintf(" and %d more", len(records)-1)
 	}

@@ -30,6 +30,8 @@ const (
 	maxRequests      = 64
 	// Without the option Linger, a batch waits at most this long for the requests that are under way.
 	maxAdaptiveLinger = 5 * time.Millisecond
+	// A number of partitions routes keys only this long after its request. Adding partitions waits as long.
+	countLease = 2 * time.Second
 )
 
 // identity is a producer id and its epoch.
@@ -102,6 +104,9 @@ type batchQueue struct {
 type topicState struct {
 	partitions int32
 	lookedUpAt time.Time
+	// When the answered lookup and the newest lookup began. The lease also runs while the process is frozen, so these are
+	// not times of the client's clock.
+	leasedAt, renewedAt time.Time
 	// The partitions that have a leader, or all if none has.
 	online []int32
 	// The index of the one that gets the records without a key. It changes with each batch.
@@ -113,6 +118,8 @@ type sender struct {
 	client          *Client
 	options         ProducerOptions
 	transactionalID string
+	// Why the options are refused.
+	mistake *Error
 	// Whether a batch lingers only while a request is under way.
 	isAdaptive bool
 	room       *semaphore.Weighted
@@ -149,14 +156,13 @@ type sender struct {
 }
 
 func newSender(client *Client, o ProducerOptions, transactionalID string) *sender {
-	client.warnIfUnitless("Linger", o.Linger)
-	client.warnIfUnitless("DeliveryTimeout", o.DeliveryTimeout)
+	mistake := cmp.Or(checkShortest("Linger", o.Linger, shortestLinger), checkUnit("DeliveryTimeout", o.DeliveryTimeout))
 	isAdaptive := o.Linger == 0
 	o.Linger = max(cmp.Or(o.Linger, maxAdaptiveLinger), 0)
 	o.BufferBytes = cmp.Or(o.BufferBytes, 32<<20)
 	o.DeliveryTimeout = cmp.Or(o.DeliveryTimeout, 120*time.Second)
 	s := &sender{
-		client: client, options: o, transactionalID: transactionalID, isAdaptive: isAdaptive,
+		client: client, options: o, transactionalID: transactionalID, mistake: mistake, isAdaptive: isAdaptive,
 		room: semaphore.NewWeighted(int64(o.BufferBytes)), requests: semaphore.NewWeighted(maxRequests),
 		topics: map[string]*topicState{}, queues: map[lane]*batchQueue{}, lingering: map[*batchQueue]bool{},
 		lookups: make(turn, 1),
@@ -180,13 +186,14 @@ func (s *sender) explain(err error) error {
 
 // lookUp gets the number of partitions. It fails if the topic does not exist. Calls at the same time share one lookup.
 func (s *sender) lookUp(ctx context.Context, topic string) *Error {
-	began := s.client.clock.now()
+	began, expired := s.client.clock.now(), time.Now().Add(-countLease)
 	if !s.lookups.take(ctx) {
 		return s.client.endedWithCause(ctx)
 	}
 	defer s.lookups.release()
 	s.mu.Lock()
-	isFresh := s.topics[topic] != nil && s.topics[topic].lookedUpAt.After(began)
+	known := s.topics[topic]
+	isFresh := known != nil && known.lookedUpAt.After(began) && known.leasedAt.After(expired)
 	s.mu.Unlock()
 	if isFresh {
 		return nil
@@ -202,12 +209,16 @@ func (s *sender) lookUp(ctx context.Context, topic string) *Error {
 }
 
 func (s *sender) lookUpNow(ctx context.Context, topic string, timeout time.Duration) *Error {
+	requestedAt := time.Now()
 	found, err := s.client.metadata(ctx, timeout, topic)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if known := s.topics[topic]; known != nil && known.leasedAt.After(requestedAt) {
+		return nil
+	}
 	var all, online []int32
 	for _, one := range found.Partitions {
 		if all = append(all, one.Partition); one.LeaderId >= 0 {
@@ -217,22 +228,27 @@ func (s *sender) lookUpNow(ctx context.Context, topic string, timeout time.Durat
 	if online == nil {
 		online = all
 	}
-	s.topics[topic] = &topicState{partitions: int32(len(all)), lookedUpAt: s.client.clock.now(), online: online, sticky: rand.N(len(online))}
+	s.topics[topic] = &topicState{
+		partitions: int32(len(all)), online: online, sticky: rand.N(len(online)),
+		lookedUpAt: s.client.clock.now(), leasedAt: requestedAt, renewedAt: requestedAt,
+	}
 	return nil
 }
 
-// choosePartition returns false if the topic, or the partition that the message names, is not known.
-func (s *sender) choosePartition(topic string, message *Message, now time.Time) (int32, bool) {
+// choosePartition returns false if the topic, or the partition that the message names, is not known. It also does so if
+// the message needs the lease, and that had ended when Send was called.
+func (s *sender) choosePartition(topic string, message *Message, rest []Message, calledAt time.Time) (int32, bool) {
+	needsLease := message.needsCount() || slices.ContainsFunc(rest, func(m Message) bool { return m.Partition == nil })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := s.topics[topic]
-	if known == nil {
+	if known == nil || needsLease && calledAt.Sub(known.leasedAt) > countLease {
 		return 0, false
 	}
-	if now.Sub(known.lookedUpAt) > metadataAge {
-		known.lookedUpAt = now
-		// After a failure, the old number stays.
-		go s.lookUpNow(s.client.ctx, topic, metadataAge)
+	if age := calledAt.Sub(known.renewedAt); age > metadataAge || needsLease && age > countLease/2 {
+		known.renewedAt = calledAt
+		// After a failure, the lease ends, and a Send reports the cause.
+		go s.lookUpNow(s.client.ctx, topic, countLease/2)
 	}
 	switch {
 	case message.Partition != nil:
@@ -280,14 +296,18 @@ func (s *sender) send(ctx context.Context, topic string, message *Message, rest 
 }
 
 func (s *sender) add(ctx context.Context, topic string, message *Message, rest []Message, span trace.Span) (Delivery, error) {
-	s.client.warnIfUnitless("Delay", message.Delay)
+	if s.mistake != nil {
+		return Delivery{}, s.mistake.copy()
+	}
 	added, refusal := message.delayHeaders()
+	refusal = cmp.Or(refusal, checkTime("Timestamp", message.Timestamp.UnixMilli()))
 	if message.ExpectedOffset != nil && *message.ExpectedOffset < 0 {
 		refusal = invalid("the expected offset is negative: %d", *message.ExpectedOffset)
 	}
 	longestID := len(message.id())
 	for _, one := range rest {
 		longestID = max(longestID, len(one.id()))
+		refusal = cmp.Or(refusal, checkTime("Timestamp", one.Timestamp.UnixMilli()))
 	}
 	if longestID > maxIDBytes {
 		refusal = invalid("MessageID has %d bytes, and the limit is %d", longestID, maxIDBytes)
@@ -310,14 +330,14 @@ func (s *sender) add(ctx context.Context, topic string, message *Message, rest [
 		text := fmt.Sprintf("the record needs %d bytes, and this producer's limit is %d", size, limit)
 		return Delivery{}, &Error{Code: "MESSAGE_TOO_LARGE", Message: text}
 	}
-	now := s.client.clock.now()
-	partition, isKnown := s.choosePartition(topic, message, now)
+	now, calledAt := s.client.clock.now(), time.Now()
+	partition, isKnown := s.choosePartition(topic, message, rest, calledAt)
 	if !isKnown {
 		if err := s.lookUp(ctx, topic); err != nil {
 			return Delivery{}, err
 		}
 		now = s.client.clock.now()
-		if partition, isKnown = s.choosePartition(topic, message, now); !isKnown {
+		if partition, isKnown = s.choosePartition(topic, message, rest, calledAt); !isKnown {
 			return Delivery{}, &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("topic %s has no partition %d", topic, partition)}
 		}
 	}

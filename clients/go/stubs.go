@@ -9,6 +9,7 @@ import (
 
 // Conn returns the client's connection and credentials for a generated stub, as in
 // thalwegv1.NewAdminServiceClient(client.Conn()). Its calls are not retried. Unary calls return an [Error].
+// A call fails if any of its items does. The error wraps the gRPC status, with the items' results.
 func (c *Client) Conn() grpc.ClientConnInterface { return stubConn{c} }
 
 type stubConn struct{ client *Client }

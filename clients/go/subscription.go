@@ -30,6 +30,7 @@ var notAMember = []string{"UNKNOWN_MEMBER", "FENCED_MEMBER_EPOCH", "STALE_MEMBER
 
 // stream is one Subscribe call. The subscription's lock guards it.
 type stream struct {
+	ctx    context.Context
 	cancel context.CancelFunc
 	// The commands to send. Nil half-closes the stream.
 	commands    []*pb.SubscribeRequest
@@ -102,6 +103,33 @@ func (c *Consumer) subscribe(ctx context.Context, isTransactional, hasManyWorker
 		s.leave(received)
 	}()
 	return s
+}
+
+// asMember repeats a step until the cluster answers, or the member stops. The step runs only while the member has its
+// place in the group.
+func (s *subscription) asMember(step func(context.Context) *Error) *Error {
+	for st := s.joinedStream(); st != nil; st = s.joinedStream() {
+		ctx, cancel := outliving(s.running, st.ctx, 0)
+		err := untilAnswered(ctx, step)
+		isInterrupted := ctx.Err() != nil
+		cancel()
+		if err == nil || !isInterrupted {
+			return err
+		}
+	}
+	return nil
+}
+
+// joinedStream waits until the member is in its group. It returns nil after a stop.
+func (s *subscription) joinedStream() *stream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ; s.running.Err() == nil; s.changed.Wait() {
+		if s.member.isJoined && s.stream.ctx.Err() == nil {
+			return s.stream
+		}
+	}
+	return nil
 }
 
 // next finishes a job and takes the next one with records. It runs the callbacks before that, and returns nil after a
@@ -264,7 +292,7 @@ func (s *subscription) receive() error {
 func (s *subscription) readStream() *Error {
 	ctx, cancel := context.WithCancel(s.client.ctx)
 	defer cancel()
-	st := &stream{cancel: cancel, hasCommands: make(chan struct{}, 1)}
+	st := &stream{ctx: ctx, cancel: cancel, hasCommands: make(chan struct{}, 1)}
 	start := &pb.SubscribeStart{Options: s.memberOptions, MaxChunkBytes: new(uint32(chunkBytes))}
 	st.send(&pb.SubscribeRequest{Command: &pb.SubscribeRequest_Start{Start: start}})
 	s.mu.Lock()
@@ -281,7 +309,7 @@ func (s *subscription) readStream() *Error {
 		s.disconnect()
 	}()
 
-	ctx, err := s.client.authorize(ctx)
+	ctx, err := s.client.authorize(withItemErrors(ctx))
 	if err != nil {
 		return err
 	}
@@ -298,14 +326,14 @@ func (s *subscription) readStream() *Error {
 		if isCurrent && status == nil {
 			st.silentTicks = 0
 			if s.receiving.Err() == nil {
-				s.member.handle(event)
+				err = s.member.handle(event)
 			}
 			s.changed.Broadcast()
 		}
 		s.hasLeft = errors.Is(status, io.EOF)
 		s.mu.Unlock()
-		if !isCurrent || errors.Is(status, io.EOF) {
-			return nil
+		if err != nil || !isCurrent || errors.Is(status, io.EOF) {
+			return err
 		}
 		if status != nil {
 			return s.client.failed(at, status, call.Trailer())
@@ -367,7 +395,7 @@ func (s *subscription) watch() error {
 		if isIdle || err != nil {
 			return err
 		}
-		if needsCommit || now.Sub(committedAt) >= s.options.CommitInterval {
+		if needsCommit || now.Sub(committedAt) >= cmp.Or(s.options.CommitInterval, 5*time.Second) {
 			committedAt = now
 			if err := s.tryCommit(); err != nil {
 				return err

@@ -52,9 +52,10 @@ type TransactionalProducer struct {
 // restarts. The options may be nil.
 func (c *Client) TransactionalProducer(id string, options *TransactionOptions) *TransactionalProducer {
 	o := orZero(options)
-	c.warnIfUnitless("TransactionTimeout", o.TransactionTimeout)
+	sender := newSender(c, o.ProducerOptions, id)
+	sender.mistake = cmp.Or(sender.mistake, checkUnit("TransactionTimeout", o.TransactionTimeout))
 	timeoutMs := uint32(cmp.Or(o.TransactionTimeout, time.Minute).Milliseconds())
-	return &TransactionalProducer{sender: newSender(c, o.ProducerOptions, id), timeoutMs: timeoutMs, turn: make(turn, 1)}
+	return &TransactionalProducer{sender: sender, timeoutMs: timeoutMs, turn: make(turn, 1)}
 }
 
 // Transaction is an open transaction.
@@ -63,12 +64,12 @@ type Transaction struct {
 	hasEnded atomic.Bool
 	// Each Send holds it for reading.
 	mu sync.RWMutex
-	// Whether a Send has failed after the end.
-	isIncomplete atomic.Bool
+	// The first error of a Send.
+	failure atomic.Pointer[error]
 }
 
-// Send adds a message, as [Producer.Send] does. If the broker refuses the message, the commit fails. If Send itself
-// returns an error, the message is not part of the transaction. If that happens after fill has returned, the commit fails.
+// Send adds a message, as [Producer.Send] does. If Send returns an error, or the broker refuses the message, the commit
+// fails.
 func (t *Transaction) Send(ctx context.Context, topic string, message Message) (Delivery, error) {
 	return t.add(func() (Delivery, error) { return t.sender.send(ctx, topic, &message) })
 }
@@ -85,8 +86,8 @@ func (t *Transaction) add(send func() (Delivery, error)) (Delivery, error) {
 		return Delivery{}, &Error{Code: "CLOSED", Message: "the transaction has ended"}
 	}
 	delivery, err := send()
-	if err != nil && t.hasEnded.Load() {
-		t.isIncomplete.Store(true)
+	if err != nil {
+		t.failure.CompareAndSwap(nil, new(err))
 	}
 	return delivery, err
 }
@@ -159,6 +160,15 @@ func (p *TransactionalProducer) takeTurn(ctx context.Context) *Error {
 	return err.copy()
 }
 
+// takeOver ends a transaction of an earlier process with this id, which would hold back the offsets of a group.
+func (p *TransactionalProducer) takeOver(ctx context.Context) *Error {
+	err := p.takeTurn(ctx)
+	if err == nil {
+		p.turn.release()
+	}
+	return err
+}
+
 // claim refuses further sends of a transaction. It tells whether the caller must call release; Close may have done that.
 func (p *TransactionalProducer) claim(t *Transaction) bool {
 	p.mu.Lock()
@@ -187,8 +197,8 @@ func (p *TransactionalProducer) commit(ctx context.Context, t *Transaction, offs
 	}
 	defer p.release(ctx, t)
 	t.awaitSends(ctx)
-	if t.isIncomplete.Load() {
-		return &Error{Code: "TRANSACTION_ABORTED", Message: "a Send has failed after the transaction's function had returned"}
+	if cause := t.failure.Load(); cause != nil {
+		return &Error{Code: "TRANSACTION_ABORTED", Message: "a Send has failed: " + (*cause).Error(), cause: *cause}
 	}
 	flushed := p.sender.flush(ctx)
 	if ctx.Err() != nil {
@@ -264,6 +274,9 @@ func (p *TransactionalProducer) Close(ctx context.Context) error {
 func (p *TransactionalProducer) prepare(ctx context.Context) *Error {
 	if p.sender.transactionalID == "" {
 		return &Error{Code: "INVALID_REQUEST", Message: "the transactional id is empty"}
+	}
+	if p.sender.mistake != nil {
+		return p.sender.mistake.copy()
 	}
 	timeout := p.sender.options.DeliveryTimeout
 	if err := p.settle(ctx, timeout); err != nil || time.Since(p.usedAt) < renewAfter {

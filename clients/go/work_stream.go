@@ -114,7 +114,7 @@ func (s *workStream) receive(ctx context.Context) *Error {
 func (s *workStream) readStream(ctx context.Context) *Error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	authorized, err := s.client.authorize(ctx)
+	authorized, err := s.client.authorize(withItemErrors(ctx))
 	if err != nil {
 		return err
 	}

@@ -123,15 +123,22 @@ func (w *Worker) handle(ctx context.Context, handler func(context.Context, *Job)
 func Reject(reason string) error { return permanent{errors.New(reason)} }
 
 // Retry returns an error with which the handler of a queue chooses the pause before the next delivery, up to 24 h. This
-// delivery counts.
-func Retry(delay time.Duration) error { return retry{delay, pb.Outcome_OUTCOME_RELEASE} }
+// delivery counts. For a pause between 0 and 1 ms, which lacks its unit, it returns INVALID_REQUEST.
+func Retry(delay time.Duration) error { return newRetry(delay, pb.Outcome_OUTCOME_RELEASE) }
 
 // Snooze is like [Retry], but this delivery does not count. Use it for a job that is too early, or over a rate limit.
-func Snooze(delay time.Duration) error { return retry{delay, pb.Outcome_OUTCOME_SNOOZE} }
+func Snooze(delay time.Duration) error { return newRetry(delay, pb.Outcome_OUTCOME_SNOOZE) }
 
 type retry struct {
 	delay   time.Duration
 	outcome pb.Outcome
+}
+
+func newRetry(delay time.Duration, outcome pb.Outcome) error {
+	if err := checkUnit("the pause", delay); err != nil {
+		return err
+	}
+	return retry{delay, outcome}
 }
 
 func (retry) Error() string { return "the handler has asked for a retry" }
@@ -146,7 +153,6 @@ func (w *Worker) settlementFor(cause error) *pb.Settlement {
 	if _, isPermanent := errors.AsType[permanent](cause); isPermanent {
 		settlement.Outcome = pb.Outcome_OUTCOME_REJECT
 	} else if asked, ok := errors.AsType[retry](cause); ok {
-		w.client.warnIfUnitless("pause", asked.delay)
 		if asked.delay > maxPause {
 			w.log.Warn("thalweg: the pause of a job is shortened to the limit of 24 h", "pause", asked.delay)
 		}

@@ -4,7 +4,7 @@ import socket
 import time
 from itertools import pairwise
 
-from .drivers import Driver, Failure, Json, message, text, wait_for
+from .drivers import Driver, Failure, Json, text, wait_for
 from .groups import NEVER_MS, SESSION_MS
 from .trial import Trial, expect
 
@@ -109,19 +109,20 @@ def unfinished_lists(trial: Trial) -> None:
     expect(lag(trial), 3, "the lag after a seek in a list that has failed")
 
 
-def small_dead_letters(trial: Trial) -> None:
-    """A record that does not fit into the dead-letter topic leaves a letter that says where it is."""
+def large_dead_letter(trial: Trial) -> None:
+    """A record that does not fit into the dead-letter topic stays uncommitted, until that topic takes all of it."""
     trial.create_topic()
     trial.create_topic("--config max.message.bytes=1000", "-dead")
-    trial.produce([message("reject" + " " * 2_000, "key"), message("reject", "k" * 2_000), message("last")])
-    member = trial.start("consume", dead_letter=f"{trial.name}-dead")
+    value, dead = "reject " + "x" * 2_000, f"{trial.name}-dead"
+    trial.fill(["first", value, "last"])
+    error = trial.start("consume", dead_letter=dead).error()
+    expect((error["code"], f"max.message.bytes of {dead}" in error["message"]), ("MESSAGE_TOO_LARGE", True), str(error))
+    expect(lag(trial), 2, "the lag")
+    trial.cluster.run(f"topic alter {dead} --config max.message.bytes=10000")
+    member = trial.start("consume", dead_letter=dead)
     member.wait("finished")
     member.stop()
-    found = []
-    for letter in trial.start("read", topic=f"{trial.name}-dead").finish().events("record"):
-        origin = {name.rpartition("-")[2]: text({"value": value}) for name, value in letter["headers"]}
-        found.append((origin["offset"], origin["omitted"], letter["key"] is not None, letter["value"]))
-    expect(found, [("0", "value", True, ""), ("1", "key,value,headers", False, "")], "dead letters")
+    expect(trial.stored(suffix="-dead"), [value], "dead letters")
     expect(lag(trial), 0, "the lag")
 
 
@@ -164,12 +165,18 @@ def stop_in_rebalance(trial: Trial) -> None:
 
 
 def seek(trial: Trial) -> None:
-    """A member seeks when it gets a partition, and in a handler. The queued records are dropped."""
+    """A member seeks when it gets a partition, and in a handler. The queued records are dropped.
+
+    A seek beyond the end fails, and neither repeats a record nor moves the group.
+    """
     trial.create_topic()
     trial.fill(["0", "1", "2", "seek 1", "4", "seek 7", "6", "7"])
     member = trial.start("consume", notices=True, seek_to=2)
     member.wait_until("it has the last record", lambda: "7" in member.values())
     expect([event["offset"] for event in member.stop().events("finished")], [2, 3, 1, 2, 3, 4, 5, 7], "offsets")
+    expect(lag(trial), 0, "the lag")
+    beyond = trial.start("consume", notices=True, seek_to=100, commit_interval_ms=NEVER_MS)
+    expect((beyond.error()["code"], beyond.values("began")), ("OFFSET_OUT_OF_RANGE", []), "a seek beyond the end")
     expect(lag(trial), 0, "the lag")
 
 
@@ -201,6 +208,8 @@ def administration(trial: Trial) -> None:
     trial.fill(map(str, range(5)))
     driver = trial.start("administration").finish()
     expect([one["lags"] for one in driver.events("lag")], [[5], [2], [0], [5]], "the lags after the resets")
+    refusals = [driver.wait(kind)[0]["code"] for kind in ("unforced", "beyond")]
+    expect(refusals, ["FORCE_REQUIRED", "OFFSET_OUT_OF_RANGE"], "growth without force, and a reset beyond the end")
     [seen] = driver.events("topic")
     expected = {"partitions": 3, "retention": "5000000", "segment": "604800000", "stub": trial.name}
     expect({name: seen[name] for name in expected}, expected, "the topic")

@@ -76,6 +76,39 @@ def frozen_transaction(trial: Trial) -> None:
     expect(sorted(trial.stored("%p:%s", "-out")), expected, "results")
 
 
+def same_ids(trial: Trial) -> None:
+    """A second process starts with the ids of one that runs, as in a rolling update: one of the two goes on."""
+    trial.create_topic()
+    trial.create_topic(suffix="-out")
+    options: Json = {"to": f"{trial.name}-out", "transactional_id": trial.name}
+    values: list[str] = []
+
+    def check_that_it_works(worker: Driver) -> None:
+        values.append(f"order {len(values)}")
+        trial.fill(values[-1:])
+        worker.wait_until("the result counts", lambda: len(trial.stored(suffix="-out")) >= len(values))
+
+    old = trial.start("transform", instance_id="worker", **options)
+    check_that_it_works(old)
+    expect(trial.start("transform", instance_id="worker", **options).error()["code"], "FENCED_INSTANCE", "the error")
+    check_that_it_works(old)
+    old.stop()
+    new = trial.start("transform", instance_id="worker", **options)
+    check_that_it_works(new)
+    new.stop()
+
+    # Without instance ids, the group accepts both, and the transactional id decides.
+    options["group"] = f"{trial.name}-dynamic"
+    trial.cluster.run(f"group reset-offsets {options['group']} --topic {trial.name} --to-latest --execute")
+    old = trial.start("transform", **options)
+    check_that_it_works(old)
+    new = trial.start("transform", **options)
+    wait_for("both are members", lambda: len(trial.cluster.json(f"group describe {options['group']}")["members"]) == 2)
+    for _ in range(2):
+        check_that_it_works(new)
+    expect(trial.stored(suffix="-out"), values, "results")
+
+
 def first_commit(trial: Trial) -> None:
     """A reconnect before the first commit skips nothing."""
     trial.create_topic("--partitions 2")

@@ -1,4 +1,4 @@
-"""Scenarios on a server with TLS and access control."""
+"""Scenarios of TLS, tokens and access control."""
 
 import tempfile
 from pathlib import Path
@@ -69,6 +69,21 @@ def credentials(trial: Trial) -> None:
     expect(producer.finish().events("failed"), [], "failures")
     consumer.wait("finished", 2)
     expect(consumer.stop().values(), ["old token", "new token"], "handled records")
+
+
+def plaintext_credentials(trial: Trial) -> None:
+    """Without TLS, a client has a token only if all its addresses are loopback, or if it is told to accept that."""
+    trial.create_topic()
+    with tempfile.NamedTemporaryFile("w") as token:
+        print("secret", file=token, flush=True)
+        variables, allow = {"THALWEG_TOKEN_FILE": token.name}, "THALWEG_ALLOW_PLAINTEXT_CREDENTIALS"
+        trial.start("read", trial.stage.address.replace("127.0.0.1", "localhost"), variables).finish()
+        # The first address works, so no client connects to the second one.
+        addresses = f"{trial.stage.address},broker.invalid:9292"
+        refused = trial.start("read", addresses, variables).finish(code=1)
+        expect(allow in f"{refused.events()} {refused.log()}", True, "the error names the remedy")
+        trial.start("read", addresses, variables | {allow: "true"}).finish()
+        trial.start("read", addresses).finish()
 
 
 def ip_address(trial: Trial) -> None:

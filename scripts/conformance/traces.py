@@ -48,7 +48,7 @@ def job_spans(trial: Trial) -> None:
     headers = [["traceparent", encode(TRACEPARENT)]]
     messages = [
         message("fail", headers=headers),
-        message("old", headers=headers, timestamp_ms=1),
+        message("old", headers=headers, timestamp_ms=10**12),
         message("redriven", headers=[*headers, ["thalweg-redrive-group", encode(trial.name)]]),
     ]
     sent = trial.produce(messages, spans=True, variables=variables).events("span")

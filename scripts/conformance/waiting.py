@@ -39,7 +39,7 @@ def unawaited_failures(trial: Trial) -> None:
     producer = trial.start("produce", bulk=True)
 
     def has_logged_twice() -> bool:
-        producer.send([message("x", timestamp_ms=2**50)])
+        producer.send([message("x", timestamp_ms=2**47)])
         return lines() >= 2
 
     def lines() -> int:

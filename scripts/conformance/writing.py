@@ -7,7 +7,9 @@ from threading import Thread
 
 import servers
 
+from .delays import write
 from .drivers import ROOT, Failure, Json, encode, message, wait_for
+from .groups import NEVER_MS
 from .trial import Trial, expect
 
 
@@ -49,11 +51,49 @@ def lost_answer(trial: Trial) -> None:
     proxy.drop_answers()
     producer.send(message(value, value) for value in values[20:])
     wait_for("the broker has records without an answer", lambda: len(trial.stored()) > 20)
-    trial.cluster.run(f"topic alter {trial.name} --partitions 5")
+    trial.cluster.run(f"topic alter {trial.name} --partitions 5 --force")
     proxy.reset()
     reported = [f"{one['number']}:{one['partition']}:{one['offset']}" for one in producer.finish().events("written")]
     expect(len(reported), len(values), "acknowledged records")
     expect(sorted(trial.stored("%s:%p:%o")), sorted(reported), "stored records")
+
+
+def added_partitions(trial: Trial) -> None:
+    """The first write after partitions were added uses their new number: also when idle, and in a transaction."""
+    trial.create_topic("--partitions 3")
+    names = [str(number) for number in range(20)]
+    keyed, with_ids = [message("keyed", name) for name in names], [message("id", message_id=name) for name in names]
+    ways: list[tuple[list[Json], Json]] = [(keyed, {}), (with_ids, {}), (keyed, {"transaction": "commit"})]
+    producers = [trial.start("commands") for _ in ways]
+    for producer, (_, fields) in zip(producers, ways):
+        write(producer, message("before", "key"), **fields)
+    trial.cluster.run(f"topic alter {trial.name} --partitions 7 --force")
+    results = [write(producer, *writes, **fields) for producer, (writes, fields) in zip(producers, ways)]
+    expected = [one["partition"] for one in write(trial.start("commands"), *keyed)]
+    expect(max(expected) >= 3, True, "a new producer uses the new partitions")
+    expect([[one["partition"] for one in result] for result in results], [expected] * len(ways), "partitions")
+
+
+def added_in_outage(trial: Trial) -> None:
+    """Records with keys wait for the number of partitions while the cluster is away, and keep their order."""
+    trial.create_topic("--partitions 1")
+    proxy, keys = trial.proxy(), [str(number % 10) for number in range(40)]
+    producer = trial.start("produce", proxy.address)
+    producer.send([message("before", "key")])
+    producer.wait("written")
+    proxy.refuses = True
+    proxy.reset()
+    trial.cluster.run(f"topic alter {trial.name} --partitions 5 --force")
+    producer.send(message(str(number), key) for number, key in enumerate(keys))
+    time.sleep(1)
+    proxy.refuses = False
+    expect(producer.finish().events("failed"), [], "failures")
+    trial.produce(message("last", key) for key in set(keys))
+    stored = [line.split(":") for line in trial.stored("%k:%p:%s")]
+    for key in set(keys):
+        partitions, values = zip(*((partition, value) for own, partition, value in stored if own == key))
+        expected = [*map(str, range(int(key), len(keys), 10)), "last"]
+        expect((len(set(partitions)), list(values)), (1, expected), f"the partitions and values of key {key}")
 
 
 def dead_address(trial: Trial) -> None:
@@ -143,6 +183,34 @@ def reader(trial: Trial) -> None:
     expect(trial.start("read", time_ms=now + 10**9).finish().values("record"), [], "from a later time")
     trial.cluster.run(f"topic trim {trial.name} --offset 2")
     expect(trial.start("read", offset=1).error()["code"], "OFFSET_OUT_OF_RANGE", "from a deleted offset")
+
+
+def open_transaction(trial: Trial) -> None:
+    """Reading to the end waits for an open transaction that hides acknowledged records, and fails at the timeout."""
+    trial.create_topic()
+    trial.create_topic(suffix="-out")
+    trial.fill([f"sleep {NEVER_MS}"])
+    out = f"{trial.name}-out"
+    worker = trial.start("transform", to=out, transactional_id=trial.name)
+    wait_for("the transaction has written", lambda: trial.name in trial.cluster.run("transaction list --state ongoing"))
+    trial.cluster.run(f"produce {out}", "behind\n")
+    expect(trial.start("read", topic=out, timeout_ms=2_000).error()["code"], "WAIT_TIMED_OUT", "the error")
+    waiting = trial.start("read", topic=out, timeout_ms=NEVER_MS)
+    worker.kill()
+    # A producer with the same transactional id aborts it.
+    trial.start("transactions").finish()
+    expect(waiting.finish().values("record"), ["behind"], "records")
+
+
+def wrong_units(trial: Trial) -> None:
+    """A time in seconds or microseconds is refused: as the time of a record, and as the start of a reader."""
+    trial.create_topic()
+    for wrong in (1_700_000_000, 1_700_000_000_000_000):
+        producer = trial.start("produce", bulk=True)
+        producer.send([message("value", timestamp_ms=wrong)])
+        expect("can only be meant as" in producer.error()["message"], True, f"{wrong} is refused")
+    expect("as seconds" in trial.start("read", time_ms=1_700_000_000).error()["message"], True, "the start is refused")
+    expect(trial.stored(), [], "stored records")
 
 
 def topics(trial: Trial) -> None:

@@ -12,6 +12,7 @@ import json
 import os
 import sys
 import time
+from datetime import timedelta
 from pathlib import Path
 
 import confluent_kafka
@@ -52,7 +53,7 @@ def shop() -> None:
             level = str(number) if number % DELETE_EVERY else None
             write("stock", number, level, key=str(number % STOCK_KEYS))
             write("jobs", number, str(number))
-            write("reminders", number, str(number), delay=1 + number % 12)
+            write("reminders", number, str(number), delay=timedelta(seconds=1 + number % 12))
             time.sleep(0.02)
 
 
@@ -108,7 +109,7 @@ def worker() -> None:
     def work(job: thalweg.Job) -> None:
         results.send(job.value).result()
 
-    client.worker("workers", "jobs", lock=5).run(work, concurrency=4)
+    client.worker("workers", "jobs", lock=timedelta(seconds=5)).run(work, concurrency=4)
 
 
 {"shop": shop, "grpc": bill_with_grpc, "kafka": bill_with_kafka, "worker": worker}[ROLE]()

@@ -1671,7 +1671,10 @@ type CreatePartitionsRequest struct {
 	// The replicas of the new partitions; empty: the cluster chooses them.
 	Assignments []*ReplicaAssignment `protobuf:"bytes,3,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	// Only check the request; change nothing.
-	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Adds the partitions although the topic may hold records that depend on the partition of their key or message id.
+	// Without it, the call then fails with FORCE_REQUIRED, and the message names what would break.
+	Force         bool `protobuf:"varint,5,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1734,6 +1737,13 @@ func (x *CreatePartitionsRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *CreatePartitionsRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 // The result of the change.
 type CreatePartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1741,7 +1751,7 @@ type CreatePartitionsResponse struct {
 	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The version of the metadata that holds the change.
 	MetadataVersion uint64 `protobuf:"varint,2,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
-	// The guarantees that the change interrupts, for people to read. Also set with validate_only.
+	// With `force`: the guarantees that the change breaks, for people to read. Also set with validate_only.
 	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5643,12 +5653,13 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x03isr\x18\x06 \x03(\x05R\x03isr\x128\n" +
 	"\x18eligible_leader_replicas\x18\a \x03(\x05R\x16eligibleLeaderReplicas\x12'\n" +
 	"\x0fadding_replicas\x18\b \x03(\x05R\x0eaddingReplicas\x12+\n" +
-	"\x11removing_replicas\x18\t \x03(\x05R\x10removingReplicas\"\xc0\x01\n" +
+	"\x11removing_replicas\x18\t \x03(\x05R\x10removingReplicas\"\xd6\x01\n" +
 	"\x17CreatePartitionsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12)\n" +
 	"\x10total_partitions\x18\x02 \x01(\x05R\x0ftotalPartitions\x12?\n" +
 	"\vassignments\x18\x03 \x03(\v2\x1d.thalweg.v1.ReplicaAssignmentR\vassignments\x12#\n" +
-	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\"\x8a\x01\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x12\x14\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"\x8a\x01\n" +
 	"\x18CreatePartitionsResponse\x12'\n" +
 	"\x05topic\x18\x01 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12)\n" +
 	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\x12\x1a\n" +

@@ -15,9 +15,10 @@
 // `thalweg-end-offset` and `thalweg-may-fit-later`. A response has a header `thalweg-warning` for each field of the
 // request that had no effect.
 //
-// A call for a list of items, such as topics or partitions, returns an Error for each item that failed, and a
-// `thalweg-warning`. With the request header `thalweg-fail-on-any-error: true`, a unary call fails with a status
-// instead. Most calls also do so if their only item fails, and Produce if all its partitions fail.
+// A call for a list of items, such as topics or partitions, fails with a status if any item fails. The changes for the
+// other items stay. The details then hold thalweg.v1.FailedItems, and also the whole response if it is small. A caller
+// that checks the `error` of each item can send the request header `thalweg-item-errors: in-response`. It then gets the
+// response, with the status OK. Most calls still fail if their only item fails, and Produce if all its partitions fail.
 //
 // A topic's id is 16 bytes in some messages, and 32 hexadecimal digits in others. Requests accept both forms: the digits
 // in a bytes field, and the base64 of the bytes in a string field.
@@ -208,6 +209,9 @@ const (
 	ErrorCode_ERROR_CODE_OFFSET_CONFLICT ErrorCode = 71
 	// As many delayed records wait as a limit allows. This attempt has stored nothing. Status RESOURCE_EXHAUSTED.
 	ErrorCode_ERROR_CODE_DELAY_LIMIT_REACHED ErrorCode = 72
+	// The change would break a guarantee, which the message names. Repeat the request with `force` to accept that.
+	// Status FAILED_PRECONDITION.
+	ErrorCode_ERROR_CODE_FORCE_REQUIRED ErrorCode = 73
 )
 
 // Enum value maps for ErrorCode.
@@ -286,6 +290,7 @@ var (
 		70: "ERROR_CODE_INVALID_RECORD",
 		71: "ERROR_CODE_OFFSET_CONFLICT",
 		72: "ERROR_CODE_DELAY_LIMIT_REACHED",
+		73: "ERROR_CODE_FORCE_REQUIRED",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                      0,
@@ -361,6 +366,7 @@ var (
 		"ERROR_CODE_INVALID_RECORD":                   70,
 		"ERROR_CODE_OFFSET_CONFLICT":                  71,
 		"ERROR_CODE_DELAY_LIMIT_REACHED":              72,
+		"ERROR_CODE_FORCE_REQUIRED":                   73,
 	}
 )
 
@@ -572,7 +578,7 @@ func (Routing) EnumDescriptor() ([]byte, []int) {
 type IsolationLevel int32
 
 const (
-	// Not set: the same as ISOLATION_LEVEL_READ_UNCOMMITTED.
+	// Not set: the same as ISOLATION_LEVEL_READ_COMMITTED.
 	IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED IsolationLevel = 0
 	// All records below the high watermark.
 	IsolationLevel_ISOLATION_LEVEL_READ_UNCOMMITTED IsolationLevel = 1
@@ -753,6 +759,108 @@ func (x *Error) GetMayFitLater() bool {
 	return false
 }
 
+// A detail of the status of a call in which some items have failed. All items that it does not name have succeeded.
+type FailedItems struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One entry for each error code.
+	Failures      []*ItemFailure `protobuf:"bytes,1,rep,name=failures,proto3" json:"failures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedItems) Reset() {
+	*x = FailedItems{}
+	mi := &file_thalweg_v1_common_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedItems) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedItems) ProtoMessage() {}
+
+func (x *FailedItems) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_common_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedItems.ProtoReflect.Descriptor instead.
+func (*FailedItems) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *FailedItems) GetFailures() []*ItemFailure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// The items of a call that have failed with the same error code.
+type ItemFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The error of the first of these items.
+	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	// A bitmap of the items: the item with the index i has failed if `items[i / 8] & (1 << i % 8)` is not 0. Missing bytes
+	// count as 0. For Produce, the items are the records of the request. Otherwise they are the results of the response.
+	Items         []byte `protobuf:"bytes,2,opt,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ItemFailure) Reset() {
+	*x = ItemFailure{}
+	mi := &file_thalweg_v1_common_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ItemFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ItemFailure) ProtoMessage() {}
+
+func (x *ItemFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_common_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ItemFailure.ProtoReflect.Descriptor instead.
+func (*ItemFailure) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ItemFailure) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *ItemFailure) GetItems() []byte {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 // The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
 type NotLeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -768,7 +876,7 @@ type NotLeader struct {
 
 func (x *NotLeader) Reset() {
 	*x = NotLeader{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[1]
+	mi := &file_thalweg_v1_common_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +888,7 @@ func (x *NotLeader) String() string {
 func (*NotLeader) ProtoMessage() {}
 
 func (x *NotLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[1]
+	mi := &file_thalweg_v1_common_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +901,7 @@ func (x *NotLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotLeader.ProtoReflect.Descriptor instead.
 func (*NotLeader) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{1}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NotLeader) GetLeaderId() int32 {
@@ -831,7 +939,7 @@ type GroupCoordinator struct {
 
 func (x *GroupCoordinator) Reset() {
 	*x = GroupCoordinator{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[2]
+	mi := &file_thalweg_v1_common_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +951,7 @@ func (x *GroupCoordinator) String() string {
 func (*GroupCoordinator) ProtoMessage() {}
 
 func (x *GroupCoordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[2]
+	mi := &file_thalweg_v1_common_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +964,7 @@ func (x *GroupCoordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCoordinator.ProtoReflect.Descriptor instead.
 func (*GroupCoordinator) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupCoordinator) GetCoordinatorId() int32 {
@@ -894,7 +1002,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[3]
+	mi := &file_thalweg_v1_common_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1014,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[3]
+	mi := &file_thalweg_v1_common_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1027,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *OffsetRange) GetRequested() int64 {
@@ -967,7 +1075,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[4]
+	mi := &file_thalweg_v1_common_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1087,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[4]
+	mi := &file_thalweg_v1_common_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1100,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Header) GetKey() string {
@@ -1038,7 +1146,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[5]
+	mi := &file_thalweg_v1_common_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1158,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[5]
+	mi := &file_thalweg_v1_common_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1171,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Record) GetKey() []byte {
@@ -1121,7 +1229,7 @@ type RecordSet struct {
 
 func (x *RecordSet) Reset() {
 	*x = RecordSet{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[6]
+	mi := &file_thalweg_v1_common_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1241,7 @@ func (x *RecordSet) String() string {
 func (*RecordSet) ProtoMessage() {}
 
 func (x *RecordSet) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[6]
+	mi := &file_thalweg_v1_common_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1254,7 @@ func (x *RecordSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSet.ProtoReflect.Descriptor instead.
 func (*RecordSet) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RecordSet) GetRecords() []*Record {
@@ -1177,7 +1285,12 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\rmay_fit_later\x18\n" +
 	" \x01(\bR\vmayFitLaterB\x0f\n" +
 	"\r_record_indexB\r\n" +
-	"\v_end_offset\"g\n" +
+	"\v_end_offset\"B\n" +
+	"\vFailedItems\x123\n" +
+	"\bfailures\x18\x01 \x03(\v2\x17.thalweg.v1.ItemFailureR\bfailures\"L\n" +
+	"\vItemFailure\x12'\n" +
+	"\x05error\x18\x01 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12\x14\n" +
+	"\x05items\x18\x02 \x01(\fR\x05items\"g\n" +
 	"\tNotLeader\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\x05R\bleaderId\x12\x1a\n" +
 	"\bendpoint\x18\x02 \x01(\tR\bendpoint\x12!\n" +
@@ -1208,7 +1321,7 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x06_valueB\x0f\n" +
 	"\r_timestamp_ms\"9\n" +
 	"\tRecordSet\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xeb\x13\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\x8a\x14\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ERROR_CODE_INTERNAL\x10\x01\x12\x1e\n" +
@@ -1283,7 +1396,8 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x18ERROR_CODE_SCHEMA_IN_USE\x10E\x12\x1d\n" +
 	"\x19ERROR_CODE_INVALID_RECORD\x10F\x12\x1e\n" +
 	"\x1aERROR_CODE_OFFSET_CONFLICT\x10G\x12\"\n" +
-	"\x1eERROR_CODE_DELAY_LIMIT_REACHED\x10H*\x99\x01\n" +
+	"\x1eERROR_CODE_DELAY_LIMIT_REACHED\x10H\x12\x1d\n" +
+	"\x19ERROR_CODE_FORCE_REQUIRED\x10I*\x99\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x14\n" +
@@ -1319,7 +1433,7 @@ func file_thalweg_v1_common_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_thalweg_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_thalweg_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_thalweg_v1_common_proto_goTypes = []any{
 	(ErrorCode)(0),           // 0: thalweg.v1.ErrorCode
 	(Compression)(0),         // 1: thalweg.v1.Compression
@@ -1327,26 +1441,30 @@ var file_thalweg_v1_common_proto_goTypes = []any{
 	(Routing)(0),             // 3: thalweg.v1.Routing
 	(IsolationLevel)(0),      // 4: thalweg.v1.IsolationLevel
 	(*Error)(nil),            // 5: thalweg.v1.Error
-	(*NotLeader)(nil),        // 6: thalweg.v1.NotLeader
-	(*GroupCoordinator)(nil), // 7: thalweg.v1.GroupCoordinator
-	(*OffsetRange)(nil),      // 8: thalweg.v1.OffsetRange
-	(*Header)(nil),           // 9: thalweg.v1.Header
-	(*Record)(nil),           // 10: thalweg.v1.Record
-	(*RecordSet)(nil),        // 11: thalweg.v1.RecordSet
+	(*FailedItems)(nil),      // 6: thalweg.v1.FailedItems
+	(*ItemFailure)(nil),      // 7: thalweg.v1.ItemFailure
+	(*NotLeader)(nil),        // 8: thalweg.v1.NotLeader
+	(*GroupCoordinator)(nil), // 9: thalweg.v1.GroupCoordinator
+	(*OffsetRange)(nil),      // 10: thalweg.v1.OffsetRange
+	(*Header)(nil),           // 11: thalweg.v1.Header
+	(*Record)(nil),           // 12: thalweg.v1.Record
+	(*RecordSet)(nil),        // 13: thalweg.v1.RecordSet
 }
 var file_thalweg_v1_common_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.Error.code:type_name -> thalweg.v1.ErrorCode
-	6,  // 1: thalweg.v1.Error.not_leader:type_name -> thalweg.v1.NotLeader
-	8,  // 2: thalweg.v1.Error.offset_range:type_name -> thalweg.v1.OffsetRange
-	7,  // 3: thalweg.v1.Error.coordinator:type_name -> thalweg.v1.GroupCoordinator
-	9,  // 4: thalweg.v1.Record.headers:type_name -> thalweg.v1.Header
-	2,  // 5: thalweg.v1.Record.timestamp_type:type_name -> thalweg.v1.TimestampType
-	10, // 6: thalweg.v1.RecordSet.records:type_name -> thalweg.v1.Record
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	8,  // 1: thalweg.v1.Error.not_leader:type_name -> thalweg.v1.NotLeader
+	10, // 2: thalweg.v1.Error.offset_range:type_name -> thalweg.v1.OffsetRange
+	9,  // 3: thalweg.v1.Error.coordinator:type_name -> thalweg.v1.GroupCoordinator
+	7,  // 4: thalweg.v1.FailedItems.failures:type_name -> thalweg.v1.ItemFailure
+	5,  // 5: thalweg.v1.ItemFailure.error:type_name -> thalweg.v1.Error
+	11, // 6: thalweg.v1.Record.headers:type_name -> thalweg.v1.Header
+	2,  // 7: thalweg.v1.Record.timestamp_type:type_name -> thalweg.v1.TimestampType
+	12, // 8: thalweg.v1.RecordSet.records:type_name -> thalweg.v1.Record
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_common_proto_init() }
@@ -1355,16 +1473,16 @@ func file_thalweg_v1_common_proto_init() {
 		return
 	}
 	file_thalweg_v1_common_proto_msgTypes[0].OneofWrappers = []any{}
-	file_thalweg_v1_common_proto_msgTypes[3].OneofWrappers = []any{}
-	file_thalweg_v1_common_proto_msgTypes[4].OneofWrappers = []any{}
 	file_thalweg_v1_common_proto_msgTypes[5].OneofWrappers = []any{}
+	file_thalweg_v1_common_proto_msgTypes[6].OneofWrappers = []any{}
+	file_thalweg_v1_common_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_common_proto_rawDesc), len(file_thalweg_v1_common_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

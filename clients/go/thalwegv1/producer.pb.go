@@ -1214,6 +1214,8 @@ type ProduceStreamAck struct {
 	Outcome isProduceStreamAck_Outcome `protobuf_oneof:"outcome"`
 	// After a commit: the producer's identity for the next transaction. Its sequences start at 0.
 	NextTransaction *InitProducerResponse `protobuf:"bytes,4,opt,name=next_transaction,json=nextTransaction,proto3" json:"next_transaction,omitempty"`
+	// With `error`: the result of each partition, if the records of some partitions were written.
+	PartialResponse *ProduceResponse `protobuf:"bytes,5,opt,name=partial_response,json=partialResponse,proto3" json:"partial_response,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1287,12 +1289,20 @@ func (x *ProduceStreamAck) GetNextTransaction() *InitProducerResponse {
 	return nil
 }
 
+func (x *ProduceStreamAck) GetPartialResponse() *ProduceResponse {
+	if x != nil {
+		return x.PartialResponse
+	}
+	return nil
+}
+
 type isProduceStreamAck_Outcome interface {
 	isProduceStreamAck_Outcome()
 }
 
 type ProduceStreamAck_Response struct {
-	// The records were written, except those whose result has an error. Empty for a commit.
+	// The records were written. Empty for a commit. A result can have an error only if the stream has the header
+	// `thalweg-item-errors: in-response`.
 	Response *ProduceResponse `protobuf:"bytes,2,opt,name=response,proto3,oneof"`
 }
 
@@ -1529,12 +1539,13 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x0faccepts_commits\x18\x03 \x01(\bR\x0eacceptsCommits\x128\n" +
 	"\x18accepts_next_transaction\x18\x04 \x01(\bR\x16acceptsNextTransaction\x12A\n" +
 	"\x1daccepts_delays_and_conditions\x18\x05 \x01(\bR\x1aacceptsDelaysAndConditions\x12.\n" +
-	"\x13accepts_message_ids\x18\x06 \x01(\bR\x11acceptsMessageIds\"\xf7\x01\n" +
+	"\x13accepts_message_ids\x18\x06 \x01(\bR\x11acceptsMessageIds\"\xbf\x02\n" +
 	"\x10ProduceStreamAck\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x129\n" +
 	"\bresponse\x18\x02 \x01(\v2\x1b.thalweg.v1.ProduceResponseH\x00R\bresponse\x12)\n" +
 	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorH\x00R\x05error\x12K\n" +
-	"\x10next_transaction\x18\x04 \x01(\v2 .thalweg.v1.InitProducerResponseR\x0fnextTransactionB\t\n" +
+	"\x10next_transaction\x18\x04 \x01(\v2 .thalweg.v1.InitProducerResponseR\x0fnextTransaction\x12F\n" +
+	"\x10partial_response\x18\x05 \x01(\v2\x1b.thalweg.v1.ProduceResponseR\x0fpartialResponseB\t\n" +
 	"\aoutcome\"\x8b\x02\n" +
 	"\x13InitProducerRequest\x12$\n" +
 	"\vproducer_id\x18\x01 \x01(\x03H\x00R\n" +
@@ -1617,17 +1628,18 @@ var file_thalweg_v1_producer_proto_depIdxs = []int32{
 	4,  // 16: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
 	19, // 17: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
 	15, // 18: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
-	1,  // 19: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
-	9,  // 20: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
-	14, // 21: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
-	4,  // 22: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
-	11, // 23: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
-	15, // 24: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
-	22, // [22:25] is the sub-list for method output_type
-	19, // [19:22] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	4,  // 19: thalweg.v1.ProduceStreamAck.partial_response:type_name -> thalweg.v1.ProduceResponse
+	1,  // 20: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
+	9,  // 21: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
+	14, // 22: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
+	4,  // 23: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
+	11, // 24: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
+	15, // 25: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
+	23, // [23:26] is the sub-list for method output_type
+	20, // [20:23] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_producer_proto_init() }

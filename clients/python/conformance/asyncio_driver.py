@@ -200,7 +200,9 @@ async def limits(client):
 
 
 async def closed_transaction(client):
-    async with client.transactional_producer(topic, transaction_timeout=600).transaction() as transaction:
+    async with client.transactional_producer(
+        topic, transaction_timeout=events.duration(600_000)
+    ).transaction() as transaction:
         await (await transaction.send(topic, "open"))
         await client.close()
 
@@ -209,8 +211,12 @@ async def administration(client):
     for target in events.RESETS:
         await client.reset_group(job["group"], topic, target)
         emit("lag", lags=[one.lag for one in await client.group_lag(job["group"])])
-    for _ in range(2):
+    with events.refusal("unforced"):
         await client.grow_topic(topic, 3)
+    with events.refusal("beyond"):
+        await client.reset_group(job["group"], topic, 10**9)
+    for _ in range(2):
+        await client.grow_topic(topic, 3, force=True)
     await client.configure_topic(topic, {"retention.ms": "5000000", "segment.ms": None})
     answer = client.stub(AdminServiceStub).DescribeTopics(DescribeTopicsRequest(names=[topic]))
     events.emit_settings(await client.describe_topic(topic), await client.topic_configs(topic), answer)

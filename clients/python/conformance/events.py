@@ -6,6 +6,7 @@ import os
 import sys
 import threading
 import time
+from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
 
 if "OTEL_SDK_FOLDER" in os.environ:
@@ -126,6 +127,14 @@ def administer(client, command):
             return client.redrive_dead_letters(group), lambda result: vars(result) | {"refused": len(result.refused)}
 
 
+@contextmanager
+def refusal(event):
+    try:
+        yield
+    except thalweg.Error as error:
+        emit_error(event, error)
+
+
 def describe_count(count):
     return {"records": int(count)}
 
@@ -163,7 +172,7 @@ def seconds_of_job(queued):
     if words[:1] == ["reject"]:
         raise thalweg.Reject("on purpose")
     if words[:1] == ["retry"] and queued.delivery_count == 1:
-        raise thalweg.Retry(int(words[1]) / 1000)
+        raise thalweg.Retry(duration(int(words[1])))
     if is_held(queued, "snooze"):
         raise thalweg.Snooze(timedelta(milliseconds=50))
     if words[:1] == ["exit"]:
@@ -189,8 +198,7 @@ def options(*names):
 
 
 def duration(ms):
-    """Together the two drivers cover both forms of a duration."""
-    return timedelta(milliseconds=ms) if "thalweg.aio" in sys.modules else ms / 1000
+    return timedelta(milliseconds=ms)
 
 
 def insert(records):
@@ -268,7 +276,7 @@ def read_options():
 
 
 QUEUE_SETTINGS = {"share.delivery.count.limit": "7", "share.retry.backoff.ms": None}
-RESETS = ["earliest", 3, "latest", datetime.fromtimestamp(1, timezone.utc)]
+RESETS = ["earliest", 3, "latest", datetime.fromtimestamp(10**9, timezone.utc)]
 
 
 def run(main):

@@ -176,7 +176,7 @@ def topics(client):
 def limits(client):
     producer = client.producer(topic, **options("delivery_timeout"))
     # Without tasks, only the delivery timeout limits a transaction.
-    transactional = client.transactional_producer(topic, delivery_timeout=1)
+    transactional = client.transactional_producer(topic, delivery_timeout=events.duration(1_000))
 
     def transact():
         with transactional.transaction() as transaction:
@@ -196,7 +196,9 @@ def limits(client):
 
 
 def closed_transaction(client):
-    with client.transactional_producer(topic, transaction_timeout=600).transaction() as transaction:
+    with client.transactional_producer(
+        topic, transaction_timeout=events.duration(600_000)
+    ).transaction() as transaction:
         transaction.send(topic, "open").result()
         client.close()
 
@@ -205,8 +207,12 @@ def administration(client):
     for target in events.RESETS:
         client.reset_group(job["group"], topic, target)
         emit("lag", lags=[one.lag for one in client.group_lag(job["group"])])
-    for _ in range(2):
+    with events.refusal("unforced"):
         client.grow_topic(topic, 3)
+    with events.refusal("beyond"):
+        client.reset_group(job["group"], topic, 10**9)
+    for _ in range(2):
+        client.grow_topic(topic, 3, force=True)
     client.configure_topic(topic, {"retention.ms": "5000000", "segment.ms": None})
     answer = client.stub(AdminServiceStub).DescribeTopics(DescribeTopicsRequest(names=[topic]))
     events.emit_settings(client.describe_topic(topic), client.topic_configs(topic), answer)

@@ -12,8 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import thalweg
 
-PREAMBLE = """import asyncio, atexit, multiprocessing, os, threading, thalweg, thalweg.aio
+PREAMBLE = """import asyncio, atexit, datetime, multiprocessing, os, threading, thalweg, thalweg.aio
 TOPIC, fork = os.environ["TOPIC"], multiprocessing.get_context("fork")
+MINUTE = datetime.timedelta(minutes=1)
 def in_child(job):
     (child := fork.Process(target=job)).start()
     child.join()
@@ -56,12 +57,12 @@ class Environments(unittest.TestCase):
         code = """
 with thalweg.Client() as client:
     client.producer(TOPIC).send("parent")
-in_child(lambda: thalweg.Client().producer(TOPIC, linger=60).send("child"))"""
+in_child(lambda: thalweg.Client().producer(TOPIC, linger=MINUTE).send("child"))"""
         self.assertEqual(self.run_program(code, os.environ["OLDEST_PYTHON"])[0], ["parent", "child"])
 
     def test_a_child_does_not_write_the_buffer_of_its_parent_and_logs_its_own_failures(self):
         code = """
-producer = thalweg.Client().producer(TOPIC, linger=60)
+producer = thalweg.Client().producer(TOPIC, linger=MINUTE)
 producer.send("parent")
 in_child(lambda: producer.send("x" * 2_000_000))"""
         stored, log = self.run_program(code)
@@ -69,7 +70,7 @@ in_child(lambda: producer.send("x" * 2_000_000))"""
 
     def test_the_workers_of_a_pool_write_their_buffers_when_it_terminates_them(self):
         code = """
-producer = thalweg.Client().producer(TOPIC, linger=60)
+producer = thalweg.Client().producer(TOPIC, linger=MINUTE)
 def job(value):
     producer.send(value)
 with fork.Pool(2) as pool:

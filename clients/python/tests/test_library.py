@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import itertools
 import os
 import subprocess
 import sys
@@ -11,10 +12,13 @@ import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from functools import partial
 from unittest import mock
 
 import thalweg
 import thalweg.aio
+from thalweg.v1.admin_pb2 import DeleteRecordsRequest, DescribeTopicsRequest
+from thalweg.v1.admin_pb2_grpc import AdminServiceStub
 
 ADDRESS = os.environ["THALWEG_BOOTSTRAP"]
 LARGE = b"x" * 2_000_000
@@ -70,14 +74,14 @@ class Library(unittest.IsolatedAsyncioTestCase):
     async def test_a_batch_waits_only_while_a_request_is_under_way(self):
         topic = uuid.uuid4().hex
         self.client.create_topic(topic, partitions=4)
-        with mock.patch("thalweg._sender._MAX_ADAPTIVE_LINGER", 100):
+        with mock.patch("thalweg._sender._MAX_ADAPTIVE_LINGER", timedelta(seconds=100)):
             producer = self.client.producer(topic)
         self.assertEqual([producer.send("x", partition=0).result(30).offset for _ in range(3)], [0, 1, 2])
         deliveries = [producer.send("x", partition=1 + number % 3) for number in range(3_000)]
         self.assertEqual([one.result(30).offset for one in deliveries], [number // 3 for number in range(3_000)])
 
     async def test_flush_reports_each_failure_that_nobody_has_seen(self):
-        producer = self.client.producer(self.topic, linger=1)
+        producer = self.client.producer(self.topic, linger=timedelta(seconds=1))
         deliveries = [producer.send("x", timestamp_ms=-5) for _ in range(2)]
         self.assertRaises(thalweg.Error, deliveries[0].result)
         self.assertRaises(thalweg.Error, producer.flush)
@@ -136,17 +140,32 @@ class Library(unittest.IsolatedAsyncioTestCase):
             time.sleep(2.5)
 
         self.write()
-        producer = self.client.transactional_producer(self.topic, transaction_timeout=0.2)
+        producer = self.client.transactional_producer(self.topic, transaction_timeout=timedelta(seconds=0.2))
         with self.assertRaisesRegex(thalweg.Error, "TRANSACTION_TIMED_OUT"), self.assertLogs("thalweg"):
             self.client.consumer(self.topic, group=self.topic).transform(producer, handler)
 
+    async def test_transform_goes_on_after_an_outage_in_its_handler(self):
+        failures = [thalweg.Error("CONNECTION_FAILED", "no broker answers", True)]
+
+        def handler(_, transaction):
+            transaction.send(self.other, "result").result()
+            if failures:
+                raise failures.pop()
+            consumer.stop()
+
+        self.write()
+        consumer = self.client.consumer(self.topic, group=self.topic)
+        with self.assertLogs("thalweg"):
+            consumer.transform(self.client.transactional_producer(self.topic), handler)
+        self.assertEqual(self.read_to_marker(self.other), ["result"])
+
     async def test_a_forked_process_writes_its_buffer_when_it_ends(self):
-        code = f"""import os, thalweg
+        code = f"""import datetime, os, thalweg
 client = thalweg.Client()
 if os.fork():
     os.wait()
 else:
-    client.producer({self.topic!r}, linger=60).send("child")"""
+    client.producer({self.topic!r}, linger=datetime.timedelta(minutes=1)).send("child")"""
         await asyncio.to_thread(subprocess.run, [sys.executable, "-c", code], check=True)
         self.assertEqual(self.read_to_marker(self.topic), ["child"])
 
@@ -224,7 +243,9 @@ else:
         self.assert_next_delivery(2)
 
     async def test_a_cancellation_follows_a_send_that_waits_for_its_topic(self):
-        sending = self.aio.producer(self.topic, linger=100).send("x", delay=3600, delay_id="id")
+        sending = self.aio.producer(self.topic, linger=timedelta(seconds=100)).send(
+            "x", delay=timedelta(hours=1), delay_id="id"
+        )
         _, cancellation = await asyncio.gather(sending, self.aio.cancel_delayed(self.topic, "id"))
         self.assertEqual(cancellation.cancelled, 1)
 
@@ -262,7 +283,40 @@ thalweg.Client().worker("{self.topic}", "{self.topic}").run(handle)
         self.assertRaisesRegex(ValueError, "dead-letter", consumer.run, print, dead_letter=self.topic)
         self.assertRaisesRegex(ValueError, "no effect", thalweg.Client, tls=False, tls_ca_file="ca.crt")
         self.assertRaisesRegex(TypeError, "function", consumer.run, None)
-        self.assertRaisesRegex(TypeError, "text", self.client.consumer, self.topic, group="g", commit_interval="5")
+        self.assertRaisesRegex(ValueError, "no effect", consumer.run, print, attempts=1, retry_pause=timedelta(1))
+        committing = self.client.consumer(self.topic, group=self.topic, commit_interval=timedelta(seconds=1))
+        with self.assertRaisesRegex(ValueError, "no effect"):
+            committing.transform(self.client.transactional_producer(self.topic), print)
+
+    async def test_a_duration_without_a_unit_is_refused(self):
+        client, topic = self.client, self.topic
+        consumer = partial(client.consumer, topic, group=topic)
+        calls = [
+            (thalweg.Client, ["timeout"]),
+            (partial(client.producer, topic), ["linger", "delivery_timeout"]),
+            (partial(client.transactional_producer, topic), ["transaction_timeout"]),
+            (partial(client.producer(topic).send, "x"), ["delay"]),
+            (partial(client.reschedule_delayed, topic, "id"), ["delay"]),
+            (consumer, ["commit_interval", "job_timeout", "session_timeout"]),
+            (partial(consumer().run_batches, print), ["retry_pause", "max_retry_pause", "max_wait"]),
+            (partial(client.worker, topic, topic), ["lock"]),
+            (thalweg.Retry, ["delay"]),
+            (thalweg.Snooze, ["delay"]),
+        ]
+        for call, names in calls:
+            for name, value in itertools.product(names, (30, 0.5, "30")):
+                self.assertRaisesRegex(TypeError, f"{name} must be a timedelta", call, **{name: value})
+
+    async def test_a_reader_goes_on_after_the_error_of_one_partition_and_a_stub_fails(self):
+        self.client.grow_topic(self.topic, 2)
+        reader, admin = self.client.read(self.topic), self.client.stub(AdminServiceStub)
+        for value in ("deleted", "kept"):
+            self.client.producer(self.topic).send(value, partition=0).result()
+        admin.DeleteRecords(DeleteRecordsRequest(partitions=[{"topic": self.topic, "before_offset": 1}]))
+        with self.assertLogs("thalweg"):
+            self.assertEqual(next(reader).text(), "kept")
+        with self.assertRaisesRegex(thalweg.Error, "UNKNOWN_TOPIC"):
+            admin.DescribeTopics(DescribeTopicsRequest(names=[self.topic, "missing"]))
 
     async def test_a_handler_that_cannot_have_run_commits_nothing(self):
         def generator(_):

@@ -6,6 +6,7 @@ import os
 import sys
 import unittest
 import uuid
+from datetime import timedelta
 from unittest.mock import patch
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
@@ -129,7 +130,10 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
 
     async def test_a_record_that_its_topic_refuses_fails_alone(self):
         self.client.create_topic(self.topic, partitions=1, configs={"value.schema.validation": "full"})
-        producer, schema = self.client.producer(self.topic, linger=60), Schema("json", '{"type":"integer"}')
+        producer, schema = (
+            self.client.producer(self.topic, linger=timedelta(minutes=1)),
+            Schema("json", '{"type":"integer"}'),
+        )
         with patch.dict(sys.modules, jsonschema=None):
             deliveries = [producer.send(self.client.encode(self.subject, value, schema)) for value in (1, "text", 2)]
         self.assertRaisesRegex(thalweg.Error, "INVALID_RECORD", producer.flush)

@@ -52,7 +52,7 @@ async function handleJob(queued) {
   queued.signal.addEventListener("abort", () => emit("lost", describe(queued.signal.reason)));
   if (word === "fail") throw new Error("on purpose");
   if (word === "reject") throw new Reject("on purpose");
-  if (word === "retry" && queued.deliveryCount === 1) throw new Retry(Number(argument));
+  if (word === "retry" && queued.deliveryCount === 1) throw new Retry({ milliseconds: Number(argument) });
   if (word === "sleep") await setTimeout(Number(argument));
   if (word === "snooze" && !existsSync(argument)) throw new Snooze({ milliseconds: 50 });
   if (word === "exit") process.exit(1);
@@ -332,11 +332,13 @@ const jobs = {
   },
 
   async administration() {
-    for (const target of ["earliest", 3, "latest", new Date(1000)]) {
+    for (const target of ["earliest", 3, "latest", new Date(1e12)]) {
       await client.resetGroup(group, topic, target);
       emit("lag", { lags: (await client.groupLag(group)).map((one) => one.lag) });
     }
-    for (const _ of [1, 2]) await client.growTopic(topic, 3);
+    await client.growTopic(topic, 3).catch(({ code }) => emit("unforced", { code }));
+    await client.resetGroup(group, topic, 1e9).catch(({ code }) => emit("beyond", { code }));
+    for (const _ of [1, 2]) await client.growTopic(topic, 3, { force: true });
     await client.configureTopic(topic, { "retention.ms": "5000000", "segment.ms": null });
     const configs = await client.topicConfigs(topic);
     emit("topic", {

@@ -8,11 +8,11 @@ import { ClusterService } from "./gen/thalweg/v1/cluster_pb.js";
 import { OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { GroupService } from "./gen/thalweg/v1/group_pb.js";
 import { parse, toNumber } from "./options.js";
-import type { TopicPartition } from "./record.js";
+import { checkTime, type TopicPartition } from "./record.js";
 import { changes, type Setting } from "./settings.js";
 import { now, sleep } from "./waiting.js";
 
-/** The time between two lookups of a topic's number of partitions. */
+/** The time between two lookups of a topic's number of partitions, for readers and for records without a key. */
 export const METADATA_AGE_MS = 30_000;
 /** A topic that was created through another broker can be unknown for a moment. */
 const NEW_TOPIC_MS = 2_000;
@@ -25,6 +25,12 @@ export interface TopicOptions {
   configs?: Record<string, Setting>;
   /** Accepts a topic that exists already, and leaves it as it is. */
   existOk?: boolean;
+}
+
+/** Options of `growTopic`. */
+export interface GrowOptions {
+  /** Adds the partitions although records may depend on their key's partition. */
+  force?: boolean;
 }
 
 /** The brokers of a partition, by their ids. */
@@ -59,6 +65,7 @@ export type Start = "earliest" | "latest" | number | Date;
 /** Checks a start. An offset may come as text. */
 export function parseStart(start: Start): Start {
   const parsed = typeof start === "string" && /^\d+$/.test(start) ? Number(start) : start;
+  if (types.isDate(parsed)) checkTime("the start", parsed.getTime());
   if (
     parsed === "earliest" ||
     parsed === "latest" ||
@@ -95,7 +102,7 @@ export async function createTopic(connection: Connection, name: string, options:
   });
   try {
     await call(connection, AdminService.method.createTopics, {
-      topics: [{ name, requestId: randomUUID(), configs: changes(connection.log, configs).set, ...sizes }],
+      topics: [{ name, requestId: randomUUID(), configs: changes(configs).set, ...sizes }],
     });
   } catch (error) {
     if (!(existOk && hasCode(error, "TOPIC_ALREADY_EXISTS"))) throw error;
@@ -137,10 +144,16 @@ export async function deleteTopic(connection: Connection, name: string): Promise
 }
 
 /** Raises the number of partitions. */
-export async function growTopic(connection: Connection, topic: string, partitions: number): Promise<void> {
+export async function growTopic(
+  connection: Connection,
+  topic: string,
+  partitions: number,
+  options: GrowOptions,
+): Promise<void> {
+  const { force } = parse(options, { force: "boolean" });
   const totalPartitions = toNumber("partitions", partitions);
   try {
-    await call(connection, AdminService.method.createPartitions, { topic, totalPartitions });
+    await call(connection, AdminService.method.createPartitions, { topic, totalPartitions, force });
   } catch (error) {
     if (!hasCode(error, "INVALID_PARTITIONS")) throw error;
     if ((await describeTopic(connection, topic)).partitions.length !== totalPartitions) throw error;
@@ -159,7 +172,7 @@ export async function configureTopic(
   topic: string,
   configs: Record<string, Setting | null>,
 ): Promise<void> {
-  await call(connection, AdminService.method.alterConfigs, { topic, ...changes(connection.log, configs) });
+  await call(connection, AdminService.method.alterConfigs, { topic, ...changes(configs) });
 }
 
 /** Converts a number that may not be known. */
@@ -194,11 +207,21 @@ export async function resetGroup(
     typeof target === "object"
       ? { spec: OffsetSpec.TIMESTAMP, timestampMs: BigInt(target.getTime()) }
       : { spec: target === "latest" ? OffsetSpec.LATEST : OffsetSpec.EARLIEST };
-  const { results } = await call(connection, GroupService.method.resetOffsets, {
-    groupId,
-    topics: [{ topic, partitions: partitions?.map((one) => toNumber("a partition", one)) }],
-    to: typeof target === "number" ? { case: "offset", value: BigInt(target) } : { case: "position", value: position },
-  });
+  const topics = [{ topic, partitions: partitions?.map((one) => toNumber("a partition", one)) }];
+  const to =
+    typeof target === "number"
+      ? { case: "offset" as const, value: BigInt(target) }
+      : { case: "position" as const, value: position };
+  if (to.case === "offset") {
+    // With an offset after the end of a partition, the group would skip all records that it has not read.
+    const trial = await call(connection, GroupService.method.resetOffsets, { groupId, topics, to, dryRun: true });
+    const short = trial.results.find(({ error, after }) => !error && after < to.value);
+    if (short) {
+      const text = `${topic}-${short.partition} ends at ${short.after}, before ${target}; for a time, give a Date`;
+      throw new ThalwegError("OFFSET_OUT_OF_RANGE", text);
+    }
+  }
+  const { results } = await call(connection, GroupService.method.resetOffsets, { groupId, topics, to });
   for (const { error } of results) if (error) throw fromField(error);
 }
 

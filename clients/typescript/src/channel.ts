@@ -26,7 +26,7 @@ export interface Link {
 
 /** Makes a channel. It connects at its first call, and uses TLS if there are `pems`. */
 export function openLink(address: string, pems: Pems | undefined): Link {
-  const host = address.replace(/^\[|\]?:\d+$/g, "");
+  const host = hostOf(address);
   const proxy = proxyFor(host.toLowerCase());
   const options: grpc.ChannelOptions = { ...OPTIONS, "grpc.enable_http_proxy": proxy ? 1 : 0 };
   let credentials = pems ? grpc.credentials.createSsl(...pems) : grpc.credentials.createInsecure();
@@ -38,6 +38,16 @@ export function openLink(address: string, pems: Pems | undefined): Link {
   }
   const name = proxy ? `${address} through the proxy ${proxy}` : address;
   return { name, channel: new grpc.Client(`dns:${address}`, credentials, options) };
+}
+
+function hostOf(address: string): string {
+  return address.replace(/^\[|\]?:\d+$/g, "");
+}
+
+/** Whether traffic to HOST:PORT stays on this machine. Names other than localhost can have any address. */
+export function isLoopback(address: string): boolean {
+  const host = hostOf(address).toLowerCase();
+  return host === "localhost" || isIn(host, "127.0.0.0/8") || isIn(host, "::1/128");
 }
 
 /** Returns the proxy through which gRPC reaches a host, without its password. Loopback has none. */

@@ -119,9 +119,13 @@ export class Client {
     return admin.deleteTopic(this.#connection, name);
   }
 
-  /** Adds partitions until the topic has this many. Keys then go to other partitions than before. */
-  growTopic(name: string, partitions: number): Promise<void> {
-    return admin.growTopic(this.#connection, name, partitions);
+  /**
+   * Adds partitions until the topic has this many. Keys then go to other partitions than before. That breaks their order,
+   * deduplication, conditional writes and tombstones. So if the topic may hold records that depend on their key's
+   * partition, it fails with FORCE_REQUIRED, unless `force` is true.
+   */
+  growTopic(name: string, partitions: number, options: admin.GrowOptions = {}): Promise<void> {
+    return admin.growTopic(this.#connection, name, partitions, options);
   }
 
   /** Returns all settings of a topic, also those that have their defaults. */

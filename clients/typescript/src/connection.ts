@@ -13,7 +13,7 @@ import {
 } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
 import type { Attributes } from "@opentelemetry/api";
-import { type Link, openLink, type Pems } from "./channel.js";
+import { isLoopback, type Link, openLink, type Pems } from "./channel.js";
 import type { Duration } from "./duration.js";
 import { asThalwegError, copyOf, fromAck, fromStatus, hasCode, ThalwegError } from "./error.js";
 import { FailureLog } from "./failure-log.js";
@@ -56,6 +56,11 @@ export interface ClientOptions {
   token?: string | (() => string | Promise<string>);
   /** A file with a token, which is read for each request. Default: THALWEG_TOKEN_FILE. */
   tokenFile?: string;
+  /**
+   * Whether a token may go without TLS to an address that is not loopback. Everyone on the network can then read it.
+   * Default: true if THALWEG_ALLOW_PLAINTEXT_CREDENTIALS is `true`.
+   */
+  allowPlaintextCredentials?: boolean;
   /** The time limit, with retries, for calls about topics, for reads, and for a consumer's last commit. Default 30,000. */
   timeoutMs?: Duration;
   /** Default: warnings go to `console.warn`. */
@@ -104,7 +109,14 @@ export class Connection {
       throw new TypeError("the first argument has the addresses, or is undefined; the options come second");
     }
     const files = { tlsCaFile: "any", tlsCertFile: "any", tlsKeyFile: "any", tokenFile: "any" } as const;
-    const options = parse(given, { tls: "boolean", ...files, token: "any", timeoutMs: "duration", logger: "any" });
+    const options = parse(given, {
+      tls: "boolean",
+      ...files,
+      token: "any",
+      allowPlaintextCredentials: "boolean",
+      timeoutMs: "duration",
+      logger: "any",
+    });
     this.#addresses = (typeof addresses === "string" ? addresses.split(",") : addresses).map((one) => one.trim());
     if (this.#addresses.length === 0 || !this.#addresses.every((one) => /^[^/\s]+:\d+$/.test(one))) {
       throw new TypeError(`each address must be HOST:PORT: "${addresses}"`);
@@ -115,6 +127,7 @@ export class Connection {
     this.failures = new FailureLog(this.log);
     this.#pems = readPems(options);
     this.#token = tokenSource(options);
+    if (this.#token && !this.#pems) checkPlaintext(this.#addresses, options);
     setMaxListeners(0, this.#closed.signal);
   }
 
@@ -128,8 +141,11 @@ export class Connection {
     return this.#current;
   }
 
-  async #metadata(): Promise<grpc.Metadata> {
+  /** Returns the headers of a call: one of the library, or one that the application makes with a stub. */
+  async #metadata(isStub: boolean): Promise<grpc.Metadata> {
     const metadata = new grpc.Metadata();
+    // With this header, a call in which some items fail has a response. So the library must check the error of each item.
+    if (!isStub) metadata.set("thalweg-item-errors", "in-response");
     if (!this.#token) return metadata;
     try {
       const token = (await this.#token()).trim();
@@ -228,15 +244,19 @@ export class Connection {
     }
   }
 
-  /** Makes a unary call without retries. */
+  /** Makes the unary call of a stub, without retries. */
   async callOnce(method: DescMethod, request: MessageInitShape<DescMessage>, deadline: number): Promise<unknown> {
-    return fromBinary(method.output, await this.#attempt(method, serialize(method.input, request), deadline));
+    return fromBinary(
+      method.output,
+      await this.#attempt(method, serialize(method.input, request), deadline, undefined, true),
+    );
   }
 
-  async #metadataUntil(deadline: number): Promise<grpc.Metadata> {
+  async #metadataUntil(deadline: number, isStub = false): Promise<grpc.Metadata> {
     const slow = () =>
       new ThalwegError("UNAUTHENTICATED", "the token's function has not returned", { retriable: true });
-    return this.#token ? within(this.#metadata(), { timeoutMs: deadline - now() }, slow) : new grpc.Metadata();
+    const metadata = this.#metadata(isStub);
+    return this.#token ? within(metadata, { timeoutMs: deadline - now() }, slow) : metadata;
   }
 
   async #attemptOnStream(
@@ -285,8 +305,14 @@ export class Connection {
     throw Object.assign(failure, { maybeWritten: isSent });
   }
 
-  async #attempt(method: Named, payload: Buffer, deadline: number, signal?: AbortSignal): Promise<Buffer> {
-    const metadata = await this.#metadataUntil(deadline);
+  async #attempt(
+    method: Named,
+    payload: Buffer,
+    deadline: number,
+    signal?: AbortSignal,
+    isStub = false,
+  ): Promise<Buffer> {
+    const metadata = await this.#metadataUntil(deadline, isStub);
     if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
     const link = this.#link();
     const options = { deadline: Date.now() + deadline - now() };
@@ -304,7 +330,7 @@ export class Connection {
           forget();
           if (!status) resolve(answer as Buffer);
           else if (isCancelled) reject(new ThalwegError("CLOSED", "the call was cancelled", { maybeWritten: true }));
-          else reject(this.failed(link, status));
+          else reject(Object.assign(this.failed(link, status), isStub && { cause: status }));
         },
       );
       const forget = after(Number.POSITIVE_INFINITY, [signal, this.#closed.signal], () => {
@@ -317,8 +343,9 @@ export class Connection {
   /** Opens a call with streams. */
   async stream<Input extends DescMessage, Output extends DescMessage>(
     method: Named & { input: Input; output: Output },
+    isStub = false,
   ): Promise<[Link, Stream<Input, Output>]> {
-    const metadata = await this.#metadata();
+    const metadata = await this.#metadata(isStub);
     const link = this.#link();
     const stream = link.channel.makeBidiStreamRequest(
       path(method),
@@ -382,6 +409,17 @@ function readPems(options: ClientOptions): Pems | undefined {
   // A key that does not fit fails here, and not at the first call.
   grpc.credentials.createSsl(...pems);
   return pems;
+}
+
+/** Refuses to send a token over a network without TLS, unless the application allows that. */
+function checkPlaintext(addresses: string[], { allowPlaintextCredentials }: ClientOptions): void {
+  const remote = addresses.find((one) => !isLoopback(one));
+  if (remote && !(allowPlaintextCredentials ?? process.env.THALWEG_ALLOW_PLAINTEXT_CREDENTIALS === "true")) {
+    throw new TypeError(
+      `without TLS, everyone on the network to ${remote} could read the token; set tls or tlsCaFile, ` +
+        "or accept that with allowPlaintextCredentials or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true",
+    );
+  }
 }
 
 function tokenSource({ token, tokenFile }: ClientOptions): (() => string | Promise<string>) | undefined {

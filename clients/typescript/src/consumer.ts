@@ -109,6 +109,9 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
    *
    * Each transaction commits the sent messages together with the offsets of their input. After an aborted transaction,
    * the handler gets that input again. If it throws, the transaction is aborted, and this fails with HANDLER_FAILED.
+   *
+   * Of two processes with the same ids, one goes on. With an `instanceId`, the later one fails with FENCED_INSTANCE.
+   * Otherwise the earlier one fails with PRODUCER_FENCED.
    */
   async transform(
     producer: TransactionalProducer,
@@ -118,10 +121,10 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     if (!(producer instanceof TransactionalProducer)) {
       throw new TypeError("the first argument must come from client.transactionalProducer");
     }
-    // An open transaction of an earlier process would hold back the offsets.
     const subscription = this.#subscription;
-    if (!(await subscription.prepare((signal) => producer.takeOver(signal)))) return this.#onEnd();
     subscription.start(true);
+    // Taking the id over fences its last process, so the group must first have accepted this one.
+    await subscription.asMember((signal) => producer.takeOver(signal));
     let timeouts = 0;
     void this.#work(TRANSACTION_RECORDS, undefined, async (job) => {
       let handled = 0;
@@ -131,7 +134,10 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
           const handling = traced([record], subscription.group, this.#connection.server, () =>
             handler(record, transaction),
           );
-          checkFinished(await handling.catch((cause) => Promise.reject(handlerFailed([record], cause))));
+          // An outage during a send is retried.
+          const failure = (cause: unknown) =>
+            hasCode(cause, "CONNECTION_FAILED") ? cause : handlerFailed([record], cause);
+          checkFinished(await handling.catch((cause) => Promise.reject(failure(cause))));
           handled++;
           if (now() > until) return;
         }

@@ -33,7 +33,7 @@ export function fromFields(name: string, duration: object): number {
   const given = Object.entries(UNITS).filter(([unit]) => fields[unit] !== undefined);
   const total = given.reduce((sum, [unit, ms]) => sum + Number(fields[unit]) * ms, 0);
   if (hasOthers || given.length === 0 || Number.isNaN(total)) {
-    throw new TypeError(`${name} must be a number, or have only numbers of: ${Object.keys(UNITS).join(", ")}`);
+    throw new TypeError(`${name} must have only numbers of: ${Object.keys(UNITS).join(", ")}`);
   }
   // The first rounding removes the error of the floats.
   return Math.ceil(Math.round(total * 1000) / 1000);

@@ -1,8 +1,7 @@
 import { types } from "node:util";
 import { type ServiceError, status } from "@grpc/grpc-js";
-import type { Duration } from "./duration.js";
+import { type DurationFields, fromFields } from "./duration.js";
 import { ErrorCode, type Error as ErrorField } from "./gen/thalweg/v1/common_pb.js";
-import { toMilliseconds } from "./options.js";
 
 /** A failure that a server reported, or one of the client. */
 export class ThalwegError extends Error {
@@ -65,13 +64,14 @@ export class Retry extends Error {
   readonly isRetryForThalweg = true;
   /** @internal Whether the delivery does not count. */
   readonly isSnooze: boolean = false;
-  /** @internal Whether the pause is a number that is so small that it is probably meant as seconds. */
-  readonly looksLikeSeconds: boolean;
 
-  constructor(delayMs: Duration, reason = "the handler has asked for a retry") {
+  /** @param delay The pause with its unit, such as `{ seconds: 30 }`. */
+  constructor(delay: DurationFields, reason = "the handler has asked for a retry") {
     super(reason);
-    this.delayMs = toMilliseconds("delayMs", delayMs);
-    this.looksLikeSeconds = typeof delayMs !== "object" && this.delayMs > 0 && this.delayMs < 1000;
+    if (typeof delay !== "object" || delay === null) {
+      throw new TypeError(`the delay needs a unit, as in { seconds: 30 }, not ${delay}`);
+    }
+    this.delayMs = fromFields("the delay", delay);
   }
 }
 
@@ -81,8 +81,8 @@ export class Snooze extends Retry {
   /** @internal */
   override readonly isSnooze = true;
 
-  constructor(delayMs: Duration) {
-    super(delayMs, "the handler has snoozed the job");
+  constructor(delay: DurationFields) {
+    super(delay, "the handler has snoozed the job");
   }
 }
 

@@ -4,7 +4,7 @@
  * @module thalweg
  */
 
-export type { Partition, PartitionLag, Start, Topic, TopicOptions } from "./admin.js";
+export type { GrowOptions, Partition, PartitionLag, Start, Topic, TopicOptions } from "./admin.js";
 export { Client } from "./client.js";
 export type { ClientOptions, Logger } from "./connection.js";
 export type { Consumer } from "./consumer.js";

@@ -170,7 +170,7 @@ export class Member {
     this.#revokeAll();
   }
 
-  /** Applies an event of the stream. */
+  /** Applies an event of the stream. Throws an error that ends the member. */
   handle({ event }: SubscribeResponse): void {
     this.isJoined ||= event.case !== "lost";
     if (event.case === "records") {
@@ -342,7 +342,11 @@ export class Member {
     if (partition?.isReading && data.tag >= partition.lastSeek) {
       const first = encoded[0]?.offset ?? partition.done;
       if (partition.isSought && !partition.isResumed && first < partition.done) {
-        this.#log.warn(`${name} has no offset ${partition.done}; continuing at ${first}`);
+        // The broker has begun again at the first record. Neither that nor the seek may be committed.
+        const text = `the seek to ${partition.done} is after the end of ${name}`;
+        partition.marked = [partition.committed, -1];
+        [partition.done, partition.leaderEpoch] = partition.marked;
+        throw new ThalwegError("OFFSET_OUT_OF_RANGE", text);
       }
       // An event without records costs no credit, but it takes memory.
       const size = Math.max(credit, RECORD_CREDIT);

@@ -45,8 +45,11 @@ export class Producer {
   }
 
   /**
-   * Copies a message into the buffer, and waits only for room. This is the fast way to write many. The callback gets
-   * the outcome. Without one, a failure is logged, and `flush` throws it.
+   * Copies a message into the buffer. This is the fast way to write many. The callback gets the outcome. Without one, a
+   * failure is logged, and `flush` throws it.
+   *
+   * It waits only for room, and for the topic's number of partitions. That number is looked up at the first call, and for
+   * a key or a message id if it is older than 2 s.
    */
   async enqueue(message: Message, callback?: DeliveryCallback): Promise<void> {
     refuseOptions(callback);

@@ -45,7 +45,7 @@ export async function configureQueue(
   groupId: string,
   settings: Record<string, Setting | null>,
 ): Promise<void> {
-  await call(connection, QueueService.method.configureQueue, { groupId, ...changes(connection.log, settings) });
+  await call(connection, QueueService.method.configureQueue, { groupId, ...changes(settings) });
 }
 
 /** Describes a queue. */

@@ -21,7 +21,10 @@ export interface ReadOptions {
   start?: "earliest" | "latest" | number | Date;
   /** The partitions to read. Default: all, including those that are added later. */
   partitions?: readonly number[];
-  /** Whether to stop at the end that the topic has when reading begins. Default: wait for new records. */
+  /**
+   * Whether to stop at the end that the topic has when reading begins. Default: wait for new records. It first waits for
+   * the transactions that are open then, and fails with WAIT_TIMED_OUT after the client's `timeoutMs`.
+   */
   untilEnd?: boolean;
   /** Whether to get the records of open and aborted transactions too. Default false. */
   readUncommitted?: boolean;
@@ -86,7 +89,7 @@ export class Reader {
       this.#options.partitions?.map((one) => toNumber("a partition", one)) ??
       known.partitions.map((one) => one.partition);
     this.#topicId = Buffer.from(known.topicId, "hex");
-    this.#ends = await this.#offsets(partitions, OffsetSpec.LATEST);
+    this.#ends = await (untilEnd ? this.#stableEnds(partitions) : this.#offsets(partitions, OffsetSpec.LATEST));
     const firsts = await (typeof start === "object"
       ? this.#offsets(partitions, OffsetSpec.TIMESTAMP, BigInt(start.getTime()))
       : this.#offsets(partitions, OffsetSpec.EARLIEST));
@@ -100,12 +103,31 @@ export class Reader {
     }
   }
 
+  /** Returns the ends of all acknowledged records, once no open transaction hides records before them. */
+  async #stableEnds(partitions: readonly number[]): Promise<Map<number, bigint>> {
+    const ends = await this.#offsets(partitions, OffsetSpec.LATEST, 0n, true);
+    for (const deadline = now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
+      const stable = await this.#offsets(partitions, OffsetSpec.LATEST);
+      const held = partitions.find((one) => (stable.get(one) ?? 0n) < (ends.get(one) ?? 0n));
+      if (held === undefined) return ends;
+      if (now() > deadline) {
+        const text = `an open transaction hides records of ${this.#topic}-${held}; end it, or read again later`;
+        throw new ThalwegError("WAIT_TIMED_OUT", text, { retriable: true });
+      }
+    }
+  }
+
   #add(partition: number, offset: bigint): void {
     const position = create(FetchPartitionSchema, { topic: this.#topic, topicId: this.#topicId, partition, offset });
     this.#positions.set(partition, position);
   }
 
-  async #offsets(indexes: readonly number[], spec: OffsetSpec, timestampMs = 0n): Promise<Map<number, bigint>> {
+  async #offsets(
+    indexes: readonly number[],
+    spec: OffsetSpec,
+    timestampMs = 0n,
+    uncommitted = this.#options.readUncommitted,
+  ): Promise<Map<number, bigint>> {
     const partitions = indexes.map((partition) => ({
       topic: this.#topic,
       topicId: this.#topicId,
@@ -113,7 +135,7 @@ export class Reader {
       spec,
       timestampMs,
     }));
-    const request = { partitions, isolationLevel: isolation(this.#options.readUncommitted) };
+    const request = { partitions, isolationLevel: isolation(uncommitted) };
     for (const deadline = now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
       const { results } = await this.#connection.call(
         ConsumerService.method.listOffsets,

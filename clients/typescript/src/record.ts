@@ -162,6 +162,17 @@ const OPTIONS = ["delayMs", "deliverAt", "delayId", "expectedOffset", "messageId
 const FIELDS = ["value", "key", "headers", "partition", "timestampMs", ...OPTIONS] as const;
 const MESSAGE_ID = "thalweg-message-id";
 const MAX_ID_BYTES = 249;
+/** Milliseconds before March 1973 can only be meant as seconds, and those after the year 9999 as a smaller unit. */
+const [FIRST_TIME_MS, LAST_TIME_MS] = [100_000_000_000, 253_402_300_799_999];
+
+/** Returns milliseconds since the Unix epoch. Refuses a time that can only be meant in another unit. */
+export function checkTime(name: string, ms: number): number {
+  if ((ms > 0 && ms < FIRST_TIME_MS) || ms > LAST_TIME_MS) {
+    const unit = ms < FIRST_TIME_MS ? "seconds" : "microseconds or nanoseconds";
+    throw invalid(`${name} is ${ms} ms after 1970, which can only be meant as ${unit}; give milliseconds`);
+  }
+  return ms;
+}
 
 /** Checks the id of a message or a delay. */
 export function checkId(name: string, id: string): string {
@@ -207,7 +218,10 @@ export function encode(message: Message, own?: Span, added?: Header<Data>[]): Wi
       value: copy(value),
       rawKey: NO_BYTES,
     })),
-    timestampMs: message.timestampMs === undefined ? undefined : BigInt.asIntN(64, BigInt(message.timestampMs)),
+    timestampMs:
+      message.timestampMs === undefined
+        ? undefined
+        : BigInt.asIntN(64, BigInt(checkTime("timestampMs", message.timestampMs))),
     offset: 0n,
     timestampType: 0,
   };

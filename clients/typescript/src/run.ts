@@ -56,6 +56,9 @@ export class Run {
     });
     const { concurrency = 1, attempts = 3, deadLetter } = this.#options;
     if (!(concurrency >= 1 && attempts >= 1)) throw new RangeError("concurrency and attempts must be at least 1");
+    if (attempts === 1 && (this.#options.retryPauseMs ?? this.#options.maxRetryPauseMs) !== undefined) {
+      throw new TypeError("retryPauseMs and maxRetryPauseMs have no effect with one attempt");
+    }
     if (deadLetter !== undefined && subscription.topics.includes(deadLetter)) {
       throw new TypeError("the consumer reads its dead-letter topic, so a failed record would come back for ever");
     }
@@ -107,7 +110,7 @@ export class Run {
     const [subscription, first] = [this.#subscription, records[0] as ConsumerRecord];
     if (records.length === 1) {
       return subscription.untilStop((limit) =>
-        context.with(first.traceContext(), () => this.#writeOneOf(topic, deadLetters(first, cause), limit())),
+        context.with(first.traceContext(), () => this.#writeLetter(topic, first, cause, limit())),
       );
     }
     const handed: ConsumerRecord[] = [];
@@ -120,21 +123,19 @@ export class Run {
     return true;
   }
 
-  /** Writes the first letter that fits. Waits for the cluster until the signal is aborted, and then returns false. */
-  async #writeOneOf(topic: string, letters: Message[], signal: AbortSignal): Promise<boolean> {
+  /** Waits for the cluster until the signal is aborted, and then returns false. */
+  async #writeLetter(topic: string, record: ConsumerRecord, cause: unknown, signal: AbortSignal): Promise<boolean> {
     while (!signal.aborted) {
       try {
-        await this.#deadLetters.send(topic, letters[0] as Message, { signal });
+        await this.#deadLetters.send(topic, deadLetter(record, cause), { signal });
         return true;
       } catch (error) {
-        if (hasCode(error, "MESSAGE_TOO_LARGE") && letters.length > 1) {
-          this.#connection.log.warn(`a dead letter does not fit into ${topic}, so it lacks a part of its record`);
-          letters.shift();
-        } else if (signal.aborted || (isRetriable(error) && !hasCode(error, "UNKNOWN_TOPIC"))) {
-          await sleep(1000, signal);
-        } else {
-          throw error;
+        if (hasCode(error, "MESSAGE_TOO_LARGE")) {
+          const text = `the dead letter of ${placeOf(record)} does not fit; raise max.message.bytes of ${topic}`;
+          throw new ThalwegError("MESSAGE_TOO_LARGE", text, { cause: error });
         }
+        if (!signal.aborted && (!isRetriable(error) || hasCode(error, "UNKNOWN_TOPIC"))) throw error;
+        await sleep(1000, signal);
       }
     }
     return false;
@@ -148,21 +149,18 @@ export class Run {
 
 /** Returns the error with which a consumer stops at a record or a batch. */
 export function handlerFailed(records: ConsumerRecord[], cause: unknown): ThalwegError {
-  const { topic, partition, offset } = records[0] as ConsumerRecord;
+  const place = placeOf(records[0] as ConsumerRecord);
   const more = records.length > 1 ? ` and ${records.length - 1} more` : "";
-  return new ThalwegError("HANDLER_FAILED", `${topic}-${partition} at offset ${offset}${more}: ${cause}`, { cause });
+  return new ThalwegError("HANDLER_FAILED", `${place}${more}: ${cause}`, { cause });
 }
 
-/** Returns the dead letter of a record, and smaller ones for a topic into which that does not fit. */
-function deadLetters({ topic, partition, offset, key, value, headers }: ConsumerRecord, cause: unknown): Message[] {
-  const origin = (errorLength: number, more: { omitted?: string } = {}): Header<Data>[] => {
-    const named = { topic, partition, offset, error: String(cause).slice(0, errorLength), ...more };
-    return Object.entries(named).map(([name, text]) => [`thalweg-dead-letter-${name}`, String(text)]);
-  };
-  // A null value would delete the key in a compacted topic.
-  return [
-    { key, value, headers: [...headers, ...origin(1000)] },
-    { key, value: "", headers: [...headers, ...origin(1000, { omitted: "value" })] },
-    { value: "", headers: origin(100, { omitted: "key,value,headers" }) },
-  ];
+function placeOf({ topic, partition, offset }: ConsumerRecord): string {
+  return `${topic}-${partition} at offset ${offset}`;
+}
+
+/** Returns a copy of the record that names its origin and its failure. */
+function deadLetter({ topic, partition, offset, key, value, headers }: ConsumerRecord, cause: unknown): Message {
+  const origin = Object.entries({ topic, partition, offset, error: String(cause).slice(0, 1000) });
+  const added = origin.map(([name, text]): Header<Data> => [`thalweg-dead-letter-${name}`, String(text)]);
+  return { key, value, headers: [...headers, ...added] };
 }

@@ -1,4 +1,5 @@
 import { setMaxListeners } from "node:events";
+import { performance } from "node:perf_hooks";
 import type { Span } from "@opentelemetry/api";
 import { METADATA_AGE_MS, metadata } from "./admin.js";
 import type { Connection, Control } from "./connection.js";
@@ -18,6 +19,8 @@ const BATCH_BYTES = 512 << 10;
 const MAX_RECORD_BYTES = 63 << 20;
 /** Without the option `lingerMs`, a batch waits at most this long for the requests that are under way. */
 const MAX_ADAPTIVE_LINGER_MS = 5;
+/** A number of partitions routes keys only this long after its request. Adding partitions waits as long. */
+const COUNT_LEASE_MS = 2_000;
 /** The bytes that a record and a header count beside their data. */
 const RECORD_OVERHEAD = 64;
 const HEADER_OVERHEAD = 16;
@@ -90,7 +93,13 @@ interface Queue {
 interface TopicState {
   name: string;
   partitions: number;
-  lookedUpAt: number;
+  /**
+   * When the answered lookup began. The lease also runs while the process is frozen, so this and the next field are times
+   * of `performance.now`.
+   */
+  leasedAt: number;
+  /** When the newest lookup began. */
+  renewedAt: number;
   /** The partitions that have a leader, or all if none has. */
   online: number[];
   /** Selects the one that gets the records without a key. It changes with each batch. */
@@ -121,6 +130,10 @@ interface Entry {
   span: Span | undefined;
   /** When the caller began to wait. */
   began: number;
+  /** Whether the number of partitions decides where it must go. */
+  needsLease: boolean;
+  /** When it became the next record to enter a batch, as a time of `performance.now`. */
+  nextAt: number;
   waiter: Waiter | undefined;
   /** The writes of the sender when the caller began. */
   control: Control;
@@ -187,12 +200,14 @@ export class Sender {
 
   /** Gets the number of partitions. Fails if the topic does not exist. */
   async lookUp(name: string, deadline: number, control: Control): Promise<void> {
+    const leasedAt = performance.now();
     const found = (await metadata(this.#connection, name, deadline, control)).partitions;
+    if (leasedAt < (this.#topics.get(name)?.leasedAt ?? 0)) return;
     const [partitions, led] = [found.length, found.filter((one) => one.leaderId >= 0)];
     const online = (led.length > 0 ? led : found).map((one) => one.partition);
     this.#cause = undefined;
     const topic = this.#topics.get(name) ?? { name, sticky: Math.floor(Math.random() * partitions), queues: new Map() };
-    this.#topics.set(name, Object.assign(topic, { partitions, online, lookedUpAt: now() }));
+    this.#topics.set(name, Object.assign(topic, { partitions, online, leasedAt, renewedAt: leasedAt }));
   }
 
   /** Writes messages with one expected offset. Returns the position of the first one. */
@@ -268,6 +283,8 @@ export class Sender {
         size,
         span,
         began: 0,
+        needsLease: partition === undefined && !!(record.key ?? messageIdOf(record) ?? condition),
+        nextAt: performance.now(),
         waiter,
         control: this.#control,
       };
@@ -302,14 +319,16 @@ export class Sender {
     else this.#connection.busy.delete(this);
   }
 
-  #knownTopic({ topic, partition = 0 }: Entry): TopicState | undefined {
+  #knownTopic({ topic, partition = 0, needsLease, nextAt }: Entry): TopicState | undefined {
     const known = this.#topics.get(topic);
-    return known && Number.isInteger(partition) && partition >= 0 && partition < known.partitions ? known : undefined;
+    if (!known || (needsLease && nextAt - known.leasedAt > COUNT_LEASE_MS)) return undefined;
+    return Number.isInteger(partition) && partition >= 0 && partition < known.partitions ? known : undefined;
   }
 
   async #addLater(entry: Entry): Promise<void> {
     const deadline = entry.began + this.timeoutMs;
     const { signal } = entry.control;
+    entry.nextAt = performance.now();
     if (!this.#knownTopic(entry)) {
       // Calls at the same time share one lookup.
       const failed = this.#failedLookup;
@@ -333,6 +352,11 @@ export class Sender {
   #tryAdd(entry: Entry): boolean {
     const topic = this.#knownTopic(entry);
     if (!topic || this.#usedBytes + entry.size > this.#bufferBytes) return false;
+    if (entry.nextAt - topic.renewedAt > (entry.needsLease ? COUNT_LEASE_MS / 2 : METADATA_AGE_MS)) {
+      topic.renewedAt = entry.nextAt;
+      // After a failure, the lease ends, and a later record reports the cause.
+      this.lookUp(topic.name, now() + COUNT_LEASE_MS / 2, {}).catch(() => {});
+    }
     const { key } = entry.record;
     const hashed = key ?? messageIdOf(entry.record);
     const partition = entry.partition ?? (hashed ? partitionForKey(hashed, topic.partitions) : keyless(topic));
@@ -379,11 +403,6 @@ export class Sender {
     const batch = new Batch();
     batch.expected = condition?.expected;
     batch.isHurried = !!condition;
-    if (batch.created - topic.lookedUpAt > METADATA_AGE_MS) {
-      topic.lookedUpAt = batch.created;
-      // After a failure, the old number of partitions stays.
-      this.lookUp(topic.name, now() + 1000, {}).catch(() => {});
-    }
     const isIdle = !queue.last;
     queue.waiting.push(batch);
     this.#unfinished.add(batch);

@@ -21,7 +21,10 @@ export type StubMethod<Method> = Method extends {
       ) => AsyncGenerator<MessageShape<Output>, void>
   : never;
 
-/** The calls of a service of the API. They are not retried. */
+/**
+ * The calls of a service of the API. They are not retried. A unary call fails if any of its items does. The error's `cause`
+ * is the gRPC status, with the items' results.
+ */
 export type Stub<Service extends DescService> = {
   [Name in keyof Service["method"]]: StubMethod<Service["method"][Name]>;
 };
@@ -40,7 +43,7 @@ async function* stream(
   method: DescMethod,
   requests: Requests<DescMessage>,
 ): AsyncGenerator<unknown> {
-  const [link, call] = await connection.stream(method);
+  const [link, call] = await connection.stream(method, true);
   const input = Readable.from(requests);
   let failure: unknown;
   input.on("error", (error) => {

@@ -76,11 +76,13 @@ export class Subscription {
   readonly #stopping = new AbortController();
   readonly #connection: Connection;
   readonly #options: MemberOptions;
-  readonly #commitIntervalMs: number;
+  readonly #commitIntervalMs: number | undefined;
   readonly #jobTimeoutMs: number;
   readonly #member: Member;
   readonly #changed = new Notifier();
   readonly #leaving = new AbortController();
+  /** Ends the step of `asMember`. */
+  #membership: AbortController | undefined;
   #stream: Stream<typeof SubscribeRequestSchema, typeof SubscribeResponseSchema> | undefined;
   /** Ticks are counted, because the clock also advances while a handler blocks the event loop. */
   #silentTicks = 0;
@@ -114,7 +116,7 @@ export class Subscription {
       throw new RangeError("jobTimeoutMs must be from 1 s to 24 h");
     this.topics = typeof topics === "string" ? [topics] : [...topics];
     this.#connection = connection;
-    this.#commitIntervalMs = options.commitIntervalMs ?? 5_000;
+    this.#commitIntervalMs = options.commitIntervalMs;
     this.#jobTimeoutMs = jobTimeoutMs;
     this.#member = new Member(connection.log, { autoCommit: true, ...options });
     this.#options = create(MemberOptionsSchema, {
@@ -136,6 +138,9 @@ export class Subscription {
   /** Joins the group. With `isTransactional`, transactions commit the offsets. */
   start(isTransactional = false): void {
     if (this.#ended) throw new ThalwegError("CLOSED", "a consumer runs only once; create a new one");
+    if (isTransactional && this.#commitIntervalMs !== undefined) {
+      throw new TypeError("commitIntervalMs has no effect in transform, whose transactions commit the offsets");
+    }
     this.#member.isTransactional = isTransactional;
     this.#ended = this.#keep(this.#guarded(this.#receive()));
   }
@@ -185,6 +190,7 @@ export class Subscription {
   stop(): void {
     this.isStopping = true;
     this.#stopping.abort();
+    this.#membership?.abort();
     this.#changed.notify();
   }
 
@@ -207,6 +213,26 @@ export class Subscription {
       }
     }
     return false;
+  }
+
+  /** Like `prepare`, but the step runs only while the member has its place in the group. Its failure stops the member. */
+  async asMember(step: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const whileJoined = async (): Promise<void> => {
+      while (!this.isStopping) {
+        if (!this.#member.isJoined) {
+          await this.#changed.wait();
+          continue;
+        }
+        this.#membership = new AbortController();
+        const { signal } = this.#membership;
+        try {
+          return await step(signal);
+        } catch (error) {
+          if (!signal.aborted) throw error;
+        }
+      }
+    };
+    await this.#guarded(this.prepare(whileJoined));
   }
 
   /** Does work whose last waits get signals. Each signal is aborted some seconds after a stop, or after it was made. */
@@ -304,13 +330,14 @@ export class Subscription {
     this.#connection.log.warn(`group ${this.#options.groupId}: ${text}`);
   }
 
-  #guarded(work: Promise<void>): Promise<void> {
-    return work.catch((error) => this.abandon(undefined, error));
+  async #guarded(work: Promise<unknown>): Promise<void> {
+    await work.catch((error) => this.abandon(undefined, error));
   }
 
   #disconnect(): void {
     const stream = this.#stream;
     this.#stream = undefined;
+    this.#membership?.abort();
     this.#member.disconnect();
     this.#changed.notify();
     stream?.cancel();
@@ -340,7 +367,12 @@ export class Subscription {
       stream.on("data", (event: SubscribeResponse) => {
         if (this.#stream !== stream || signal.aborted) return;
         this.#silentTicks = 0;
-        this.#member.handle(event);
+        try {
+          this.#member.handle(event);
+        } catch (error) {
+          this.#disconnect();
+          reject(error);
+        }
         this.#changed.notify();
       });
       stream.on("error", (status: ServiceError) => {
@@ -383,7 +415,7 @@ export class Subscription {
         aliveAt = now();
         this.#stream?.write({ command: { case: "alive", value: {} } });
       }
-      if (this.#member.giveBack() || now() - committedAt >= this.#commitIntervalMs) {
+      if (this.#member.giveBack() || now() - committedAt >= (this.#commitIntervalMs ?? 5_000)) {
         committedAt = now();
         await this.#tryCommit();
       }

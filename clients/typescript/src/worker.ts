@@ -37,7 +37,6 @@ export class Worker {
   readonly #stream: WorkStream;
   readonly #onEnd: () => void;
   #ended: Promise<unknown> | undefined;
-  #hasWarnedOfUnit = false;
 
   /** @internal */
   constructor(
@@ -108,14 +107,8 @@ export class Worker {
     return { outcome: Outcome.RELEASE, reason: hasCode(job.signal.reason, "JOB_TIMED_OUT") ? TIMED_OUT : reason };
   }
 
-  #paused(lock: Lock, { name, message, delayMs, isSnooze, looksLikeSeconds }: Retry): Verdict {
+  #paused(lock: Lock, { message, delayMs, isSnooze }: Retry): Verdict {
     if (delayMs > MAX_PAUSE_MS) this.#warn(`the pause of ${place(lock)} is shortened to the limit of 24 h`);
-    if (looksLikeSeconds && !this.#hasWarnedOfUnit) {
-      this.#hasWarnedOfUnit = true;
-      this.#warn(
-        `${name}(${delayMs}) means milliseconds; write { seconds: ${delayMs} } or { milliseconds: ${delayMs} }`,
-      );
-    }
     return {
       outcome: isSnooze ? Outcome.SNOOZE : Outcome.RELEASE,
       reason: message.slice(0, REASON_LENGTH),

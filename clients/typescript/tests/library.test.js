@@ -6,7 +6,8 @@ import { randomUUID } from "node:crypto";
 import dns from "node:dns";
 import { after, beforeEach, test } from "node:test";
 import { promisify } from "node:util";
-import { Client, Retry } from "thalweg";
+import { Client, Retry, Snooze, ThalwegError } from "thalweg";
+import { AdminService } from "thalweg/v1/admin";
 import { ConsumerService } from "thalweg/v1/consumer";
 import { GroupService } from "thalweg/v1/group";
 
@@ -69,6 +70,20 @@ test("mistakes are named", async () => {
   await assert.rejects(consumer.run(console.log, { deadLetter: topic }), /dead-letter/);
   await assert.rejects(consumer.transform(client.producer(topic), console.log), /transactionalProducer/);
   await assert.rejects(client.read(topic, { start: new Date("x") }).next(), /Invalid Date/);
+  await assert.rejects(consumer.run(console.log, { attempts: 1, retryPauseMs: 5 }), /no effect/);
+  const committing = client.consumer(topic, { group: topic, commitIntervalMs: 1000 });
+  await assert.rejects(committing.transform(client.transactionalProducer(topic), console.log), /no effect/);
+});
+
+test("a reader goes on after the error of one partition, and a stub fails", async () => {
+  await client.growTopic(topic, 2);
+  const [producer, reader, admin] = [client.producer(topic), client.read(topic), client.stub(AdminService)];
+  await producer.send({ value: "first", partition: 0 });
+  await reader.next();
+  for (const value of ["deleted", "kept"]) await producer.send({ value, partition: 0 });
+  await admin.deleteRecords({ partitions: [{ topic, beforeOffset: 2n }] });
+  assert.equal((await reader.next()).value.text(), "kept");
+  await assert.rejects(admin.describeTopics({ names: [topic, "missing"] }), { code: "UNKNOWN_TOPIC" });
 });
 
 test("a failed send that nothing awaits prevents the commit", async () => {
@@ -92,6 +107,17 @@ test("a failed send that nothing awaits prevents the commit", async () => {
   }
   await producer.transaction((transaction) => transaction.enqueue(topic, { value: "committed" }));
   assert.equal((await client.read(topic).next()).value.text(), "committed");
+});
+
+test("transform goes on after an outage in its handler", async () => {
+  await client.producer(topic).send({ value: "x" });
+  const failures = [new ThalwegError("CONNECTION_FAILED", "no broker answers", { retriable: true })];
+  const consumer = client.consumer(topic, { group: topic });
+  await consumer.transform(client.transactionalProducer(topic), () => {
+    if (failures.length > 0) throw failures.pop();
+    consumer.stop();
+  });
+  assert.equal((await client.groupLag(topic))[0].committed, 1);
 });
 
 test("a handler with yield commits nothing", async () => {
@@ -161,7 +187,7 @@ test("a transaction whose signal is aborted before its commit does not count", a
 });
 
 test("a worker survives whatever its handler throws, and the client's close waits for it", async () => {
-  const thrown = [undefined, Object.create(null), "\ud800".repeat(1e6), new Retry(Number.POSITIVE_INFINITY)];
+  const thrown = [undefined, Object.create(null), "\ud800".repeat(1e6), new Retry({ days: Number.POSITIVE_INFINITY })];
   await client.configureQueue(topic, { "share.retry.backoff.ms": "1h" });
   for (const index of thrown.keys()) await client.producer(topic).send({ value: String(index) });
   const own = new Client(undefined, { logger: { warn() {} } });
@@ -213,7 +239,8 @@ test("a duration may have the fields of Temporal.Duration", async () => {
     worker.stop();
     throw new Retry(60);
   });
-  assert.match(warnings.join(), /Retry\(60\) means milliseconds/);
+  assert.match(warnings.join(), /the delay needs a unit/);
+  assert.throws(() => new Snooze("30"), /needs a unit/);
 });
 
 test("a handler that blocks the event loop does not use up the timeout of the next jobs", async () => {

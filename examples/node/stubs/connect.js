@@ -7,6 +7,8 @@ import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 
+const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|\[::1\]):\d+$/;
+
 /**
  * @param {string} endpoint HOST:PORT
  * @param {Partial<import("@connectrpc/connect-node").GrpcTransportOptions>} options
@@ -14,6 +16,13 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
  */
 export function connect(endpoint, options) {
   const { THALWEG_TLS_CA_FILE: caFile, THALWEG_TOKEN_FILE: tokenFile } = process.env;
+  const isAllowed = process.env.THALWEG_ALLOW_PLAINTEXT_CREDENTIALS === "true";
+  if (tokenFile && !caFile && !isAllowed && !LOOPBACK.test(endpoint)) {
+    throw new Error(
+      "without TLS, everyone on the network could read the token; " +
+        "set THALWEG_TLS_CA_FILE, or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true",
+    );
+  }
   return createGrpcTransport({
     ...options,
     baseUrl: `${caFile ? "https" : "http"}://${endpoint}`,

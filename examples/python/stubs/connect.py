@@ -5,12 +5,15 @@
 """
 
 import os
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import grpc
+
+LOOPBACK = r"(localhost|127\.\d+\.\d+\.\d+|\[::1\]):\d+"
 
 
 def connect(endpoint: str, options: Sequence[tuple[str, Any]] = ()) -> grpc.Channel:
@@ -20,6 +23,12 @@ def connect(endpoint: str, options: Sequence[tuple[str, Any]] = ()) -> grpc.Chan
     else:
         channel = grpc.insecure_channel(endpoint, options)
     if token_file := os.environ.get("THALWEG_TOKEN_FILE"):
+        is_allowed = os.environ.get("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
+        if not (ca_file or is_allowed or re.fullmatch(LOOPBACK, endpoint)):
+            raise ValueError(
+                "without TLS, everyone on the network could read the token; "
+                "set THALWEG_TLS_CA_FILE, or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true"
+            )
         channel = grpc.intercept_channel(channel, SendToken(Path(token_file)))
     return channel
 

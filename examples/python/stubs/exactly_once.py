@@ -2,7 +2,7 @@
 
 Uses unary calls, plain records, and only stubs generated from proto/. Each transaction has the results of one poll and
 the consumer offsets up to that poll. If this program is killed at any moment, start it again: it continues after its last
-committed transaction. Readers with read_committed get every result once.
+committed transaction. Readers get every result once.
 """
 
 import argparse
@@ -72,7 +72,6 @@ class Producer:
             records=common_pb2.RecordSet(records=records),
             producer=sequence,
             transactional_id=self.name,
-            fail_on_any_error=True,
         )
         call(self.producers.Produce, request)
         self.written[topic, partition] += len(records)
@@ -81,10 +80,8 @@ class Producer:
         request = transaction_pb2.AddOffsetsRequest(
             transactional_id=self.name, producer_id=self.id, producer_epoch=self.epoch, commit=commit
         )
-        for result in call(self.transactions.AddOffsets, request).results:
-            if result.HasField("error"):
-                # The group has given the partition to another member. The open transaction must not be committed.
-                sys.exit(f"{result.topic}-{result.partition}: {result.error.message}")
+        # This fails if the group has given a partition to another member. The transaction must then not be committed.
+        call(self.transactions.AddOffsets, request)
 
     def end(self, outcome: transaction_pb2.TransactionOutcome) -> None:
         request = transaction_pb2.EndTransactionRequest(
@@ -122,7 +119,6 @@ def main() -> None:
     with connect(args.endpoint) as channel:
         for topic in [args.topic, *args.to]:
             create_topic(channel, topic, args.partitions)
-        producer = Producer(channel, args.name)
         groups = group_pb2_grpc.GroupServiceStub(channel)
         options = group_pb2.MemberOptions(
             group_id=args.name,
@@ -133,6 +129,8 @@ def main() -> None:
             isolation_level=common_pb2.ISOLATION_LEVEL_READ_COMMITTED,
         )
         member = call(groups.Join, group_pb2.JoinRequest(options=options))
+        # This fences the last process with this name, so the group must first have accepted this one.
+        producer = Producer(channel, args.name)
         cursor = member.cursor
         print("ready", flush=True)
         while not stopping:

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Iterable
 
+import grpc
 from thalweg.v1 import group_pb2, group_pb2_grpc
 
 from connect import connect
@@ -57,9 +58,16 @@ def main() -> None:
         # tells that the records of earlier polls are processed.
         cursor, count, quiet_since = member.cursor, 0, time.monotonic()
         while not stopping and count < args.max_records and (time.monotonic() - quiet_since) * 1000 < args.idle_ms:
-            answer = groups.Poll(
-                group_pb2.PollRequest(group_id=args.group, member_id=member.member_id, cursor=cursor), timeout=30
-            )
+            poll = group_pb2.PollRequest(group_id=args.group, member_id=member.member_id, cursor=cursor)
+            try:
+                answer = groups.Poll(poll, timeout=30)
+            except grpc.RpcError as error:
+                # For example, no partition of the member has a leader. The same cursor skips nothing.
+                if error.code() != grpc.StatusCode.UNAVAILABLE:
+                    raise
+                note(f"cannot poll; retrying: {error.details()}")
+                time.sleep(1)
+                continue
             for verb, topics in [("assigned", answer.assigned), ("revoked", answer.revoking), ("lost", answer.lost)]:
                 if topics:
                     note(f"{verb} {names(topics)}")
@@ -84,15 +92,16 @@ def main() -> None:
             # Everything up to this cursor is printed. Commit it before the next poll, because that poll gives back the
             # revoked partitions.
             if answer.partitions or answer.revoking:
-                commit = groups.CommitOffsets(
-                    group_pb2.CommitOffsetsRequest(
-                        group_id=args.group, member_id=member.member_id, member_epoch=answer.member_epoch, cursor=cursor
-                    ),
-                    timeout=30,
+                commit = group_pb2.CommitOffsetsRequest(
+                    group_id=args.group, member_id=member.member_id, member_epoch=answer.member_epoch, cursor=cursor
                 )
-                for result in commit.results:
-                    if result.HasField("error"):
-                        note(f"not committed: {result.topic}-{result.partition}: {result.error.message}")
+                try:
+                    groups.CommitOffsets(commit, timeout=30)
+                except grpc.RpcError as error:
+                    # Another member has one of the partitions now, and reads its uncommitted records again.
+                    if ("thalweg-error-code", "STALE_MEMBER_EPOCH") not in (error.trailing_metadata() or ()):
+                        raise
+                    note(f"not committed: {error.details()}")
 
         groups.Leave(group_pb2.LeaveRequest(group_id=args.group, member_id=member.member_id), timeout=30)
     note(f"left after {count} records")

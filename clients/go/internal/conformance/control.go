@@ -139,7 +139,7 @@ func closedTransaction(ctx context.Context) error {
 }
 
 func administration(ctx context.Context) error {
-	for _, target := range []thalweg.Start{{}, thalweg.AtOffset(3), thalweg.AtLatest(), thalweg.AtTime(time.Unix(1, 0))} {
+	for _, target := range []thalweg.Start{{}, thalweg.AtOffset(3), thalweg.AtLatest(), thalweg.AtTime(time.Unix(1e9, 0))} {
 		reset := client.ResetGroup(ctx, job.Group, job.Topic, target)
 		lags, err := client.GroupLag(ctx, job.Group)
 		if err = errors.Join(reset, err); err != nil {
@@ -147,7 +147,9 @@ func administration(ctx context.Context) error {
 		}
 		emit("lag", fields{"lags": []*int64{lags[0].Lag}})
 	}
-	changed := errors.Join(client.GrowTopic(ctx, job.Topic, 3), client.GrowTopic(ctx, job.Topic, 3),
+	emit("unforced", describe(client.GrowTopic(ctx, job.Topic, 3)))
+	emit("beyond", describe(client.ResetGroup(ctx, job.Group, job.Topic, thalweg.AtOffset(1e9))))
+	changed := errors.Join(client.ForceGrowTopic(ctx, job.Topic, 3), client.ForceGrowTopic(ctx, job.Topic, 3),
 		client.ConfigureTopic(ctx, job.Topic, map[string]string{"retention.ms": "5000000"}, "segment.ms"))
 	configs, read := client.TopicConfigs(ctx, job.Topic)
 	answer, err := pb.NewAdminServiceClient(client.Conn()).DescribeTopics(ctx, &pb.DescribeTopicsRequest{Names: []string{job.Topic}})

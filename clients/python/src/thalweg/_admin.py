@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from ._connection import Connection, Response
 from ._errors import Error, from_field
+from ._records import check_time
 from ._settings import Setting, to_set, to_unset
 from ._waiting import now, sleep
 from .v1 import admin_pb2, cluster_pb2, consumer_pb2, group_pb2
@@ -127,9 +128,9 @@ def delete_topic(connection: Connection, name: str) -> None:
             raise
 
 
-def grow_topic(connection: Connection, name: str, partitions: int) -> None:
+def grow_topic(connection: Connection, name: str, partitions: int, force: bool) -> None:
     """Raises the number of partitions."""
-    request = admin_pb2.CreatePartitionsRequest(topic=name, total_partitions=partitions)
+    request = admin_pb2.CreatePartitionsRequest(topic=name, total_partitions=partitions, force=force)
     try:
         _call(connection, "AdminService/CreatePartitions", request, admin_pb2.CreatePartitionsResponse)
     except Error as error:
@@ -178,9 +179,10 @@ def reset_group(
     request.topics.add(topic=topic, partitions=partitions)
     if isinstance(to, datetime):
         request.position.spec = consumer_pb2.OFFSET_SPEC_TIMESTAMP
-        request.position.timestamp_ms = round(to.timestamp() * 1000)
+        request.position.timestamp_ms = check_time("the time", round(to.timestamp() * 1000))
     elif isinstance(to, int):
         request.offset = to
+        _check_within_logs(connection, request)
     elif to in ("earliest", "latest"):
         is_start = to == "earliest"
         request.position.spec = consumer_pb2.OFFSET_SPEC_EARLIEST if is_start else consumer_pb2.OFFSET_SPEC_LATEST
@@ -189,6 +191,16 @@ def reset_group(
     for result in _call(connection, "GroupService/ResetOffsets", request, group_pb2.ResetOffsetsResponse).results:
         if result.HasField("error"):
             raise from_field(result.error)
+
+
+def _check_within_logs(connection: Connection, reset: group_pb2.ResetOffsetsRequest) -> None:
+    """Refuses an offset after the end of a partition. The group would skip all records that it has not read."""
+    trial = group_pb2.ResetOffsetsRequest(dry_run=True)
+    trial.MergeFrom(reset)
+    for one in _call(connection, "GroupService/ResetOffsets", trial, group_pb2.ResetOffsetsResponse).results:
+        if not one.HasField("error") and one.after < reset.offset:
+            text = f"{one.topic}-{one.partition} ends at {one.after}, before {reset.offset}"
+            raise Error("OFFSET_OUT_OF_RANGE", f"{text}; for a time, give a datetime")
 
 
 def metadata(connection: Connection, name: str, deadline: float | None = None) -> admin_pb2.Topic:

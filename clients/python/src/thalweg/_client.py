@@ -5,7 +5,7 @@ import math
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import islice
 from operator import index
 from typing import Any, TypeVar, cast, overload
@@ -19,7 +19,7 @@ from ._connection import Connection
 from ._consumer import Consumer
 from ._dead_records import DeadRecord, Redrive
 from ._delays import Cancellation, Rescheduling
-from ._durations import Duration
+from ._durations import Timeout
 from ._errors import Error, log
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
 from ._producer import Producer
@@ -65,7 +65,11 @@ class Client:
         return Producer(sender, topic)
 
     def transactional_producer(
-        self, transactional_id: str, *, transaction_timeout: Duration = 60.0, **options: Unpack[ProducerOptions]
+        self,
+        transactional_id: str,
+        *,
+        transaction_timeout: timedelta = timedelta(minutes=1),
+        **options: Unpack[ProducerOptions],
     ) -> TransactionalProducer:
         """Returns a producer of transactions. Each process needs its own id, which it keeps through restarts.
 
@@ -82,7 +86,7 @@ class Client:
         self._consumers.add(consumer)
         return consumer
 
-    def worker(self, group: str, topics: str | Sequence[str], *, lock: Duration | None = None) -> Worker:
+    def worker(self, group: str, topics: str | Sequence[str], *, lock: timedelta | None = None) -> Worker:
         """Returns a worker of the queue `group`. The workers share the single records of the topics.
 
         `lock` is the duration of a lock. The records of a worker that has vanished are delivered again after
@@ -141,9 +145,13 @@ class Client:
         """Deletes a topic. By default, the cluster keeps its data for a day."""
         _admin.delete_topic(self._connection, name)
 
-    def grow_topic(self, name: str, partitions: int) -> None:
-        """Adds partitions until the topic has this many. Keys then go to other partitions than before."""
-        _admin.grow_topic(self._connection, name, partitions)
+    def grow_topic(self, name: str, partitions: int, *, force: bool = False) -> None:
+        """Adds partitions until the topic has this many. Keys then go to other partitions than before.
+
+        That breaks their order, deduplication, conditional writes and tombstones. So if the topic may hold records
+        that depend on their key's partition, it raises FORCE_REQUIRED, unless `force` is true.
+        """
+        _admin.grow_topic(self._connection, name, partitions, force)
 
     def topic_configs(self, name: str) -> dict[str, str]:
         """Returns all settings of a topic, also those that have their defaults."""
@@ -206,7 +214,7 @@ class Client:
         return _dead_records.redrive(self._connection, group, topic, include_unknown)
 
     def reschedule_delayed(
-        self, topic: str, delay_id: str, *, delay: Duration | None = None, deliver_at: datetime | int | None = None
+        self, topic: str, delay_id: str, *, delay: timedelta | None = None, deliver_at: datetime | int | None = None
     ) -> Rescheduling:
         """Atomically moves the delayed records with this id to a new time, after this client's earlier sends."""
         self._wait_for_sends(topic)
@@ -234,10 +242,11 @@ class Client:
         """Returns a generated stub, such as `AdminServiceStub`, that uses this client's connection and credentials.
 
         Its calls are not retried. Unary calls raise `Error`, and streams raise `grpc.RpcError`.
+        A call fails if any of its items does. The error's `__cause__` is the gRPC status, with the items' results.
         """
         return kind(StubChannel(self._connection))
 
-    def close(self, timeout: Duration | None = None) -> None:
+    def close(self, timeout: Timeout | None = None) -> None:
         """Closes the consumers and workers, then the producers, then the connections. Raises their failures.
 
         It aborts open transactions. The records that are left after `timeout` fail. A handler or a signal

@@ -9,6 +9,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from os import PathLike
 from pathlib import Path
@@ -19,6 +20,7 @@ from google.protobuf.message import Message
 
 from ._durations import to_seconds
 from ._environment import (
+    is_loopback,
     note_closed_channel,
     note_inherited_channel,
     prepare_grpc,
@@ -41,6 +43,8 @@ _ATTEMPT_TIMEOUT = 20.0
 _WARN_AFTER = 3.0
 # A part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER.
 _UNKNOWN_ROUTING = "is not a valid routing"
+# With this header, a call in which some items fail has a response. So the library must check the error of each item.
+_ITEM_ERRORS = ("thalweg-item-errors", "in-response")
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 256 << 20),
     ("grpc.keepalive_time_ms", 10_000),
@@ -80,9 +84,11 @@ class Connection:
             raise ValueError(f"each address must be HOST:PORT: {addresses!r}")
         self.server = server_attributes(self._addresses[0])
         """The attributes that name the cluster in spans."""
-        self.timeout = to_seconds(options.get("timeout", 30.0))
+        self.timeout = to_seconds("timeout", options.get("timeout", timedelta(seconds=30)))
         self._credentials = _tls(options)
         self._token = _token(options)
+        if self._token and not self._credentials:
+            _check_plaintext(self._addresses, options)
         self._current: Link | None = None
         self._is_closed = self._has_connected = self._has_older_broker = False
         self._has_green_locks = uses_gevent()
@@ -132,7 +138,11 @@ class Connection:
             return self._current
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
-        """Returns the headers of a call."""
+        """Returns the headers of a call of the library."""
+        return _ITEM_ERRORS, *self.authorization()
+
+    def authorization(self) -> tuple[tuple[str, str], ...]:
+        """Returns the header with the token, if there is one."""
         if not self._token:
             return ()
         try:
@@ -349,6 +359,17 @@ def _tls(options: ClientOptions) -> grpc.ChannelCredentials | None:
     if bool(certificate) != bool(key):
         raise ValueError("a certificate needs both tls_cert_file and tls_key_file")
     return grpc.ssl_channel_credentials(ca, key, certificate) if ca or key or options.get("tls") else None
+
+
+def _check_plaintext(addresses: Sequence[str], options: ClientOptions) -> None:
+    """Refuses to send a token over a network without TLS, unless the application allows that."""
+    by_variable = os.environ.get("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
+    remote = next((one for one in addresses if not is_loopback(one)), None)
+    if remote and not options.get("allow_plaintext_credentials", by_variable):
+        raise ValueError(
+            f"without TLS, everyone on the network to {remote} could read the token; set tls=True or tls_ca_file, "
+            "or accept that with allow_plaintext_credentials=True or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true"
+        )
 
 
 def _token(options: ClientOptions) -> Callable[[], str] | None:

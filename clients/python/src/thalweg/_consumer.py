@@ -3,12 +3,13 @@
 import itertools
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from datetime import timedelta
 from functools import partial
 
 from typing_extensions import Self, Unpack
 
 from ._connection import Connection
-from ._durations import Duration
+from ._durations import Timeout
 from ._errors import Error
 from ._handling import (
     TRANSACTION_RECORDS,
@@ -16,8 +17,8 @@ from ._handling import (
     Run,
     check_finished,
     check_handlers,
-    handler_failed,
     recover,
+    transform_failed,
 )
 from ._member import Job
 from ._options import RunOptions
@@ -71,7 +72,12 @@ class Consumer:
         self._run(lambda records: handler(records[0]), Run(self._connection, self._subscription, options))
 
     def run_batches(
-        self, handler: BatchHandler, *, max_records: int = 500, max_wait: Duration = 1.0, **options: Unpack[RunOptions]
+        self,
+        handler: BatchHandler,
+        *,
+        max_records: int = 500,
+        max_wait: timedelta = timedelta(seconds=1),
+        **options: Unpack[RunOptions],
     ) -> None:
         """Like `run`, but the handler gets a list. All its records are finished when the handler returns.
 
@@ -132,17 +138,19 @@ class Consumer:
         Each transaction commits the sent records together with the offsets of their input. After an aborted
         transaction, the handler gets that input again. If the handler raises an exception, the transaction is
         aborted and the consumer raises HANDLER_FAILED.
+
+        Of two processes with the same ids, one goes on. With an `instance_id`, the later one raises FENCED_INSTANCE.
+        Otherwise the earlier one raises PRODUCER_FENCED.
         """
         check_handlers(handler, self._subscription)
         if not isinstance(producer, TransactionalProducer):
             raise TypeError("the first argument must come from client.transactional_producer")
-        # This ends a transaction of an earlier process, which would hold back the offsets.
-        if not self._subscription.prepare(producer._take_over):
-            return
         self._subscription.start(is_transactional=True)
         job, timeouts = None, 0
         self._workers.add(threading.get_ident())
         try:
+            # Taking the id over fences its last process, so the group must first have accepted this one.
+            self._subscription.prepare(producer._take_over, as_member=True)
             while job := self._subscription.next(handler, job, TRANSACTION_RECORDS):
                 if job.notice:
                     check_finished(job.notice())
@@ -171,7 +179,7 @@ class Consumer:
                     with traced([record], subscription.group, subscription.server):
                         result = handler(record, transaction)
                 except Exception as cause:
-                    raise handler_failed([record], cause) from cause
+                    raise transform_failed(record, cause) from cause
                 check_finished(result)
                 if now() > until:
                     subscription.shorten(job, handled)
@@ -202,7 +210,7 @@ class Consumer:
         """Asks the consumer to finish its current records, commit and leave. A signal handler may call this."""
         self._subscription.is_stopping = True
 
-    def close(self, timeout: Duration | None = None) -> None:
+    def close(self, timeout: Timeout | None = None) -> None:
         """Stops the consumer and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if threading.get_ident() in self._workers:
             self.stop()

@@ -3,12 +3,12 @@
 import math
 import time
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from ._admin import _call
 from ._connection import Connection
-from ._durations import Duration, to_milliseconds, to_seconds
+from ._durations import to_milliseconds, to_seconds
 from ._errors import Error
 from ._options import SendOptions
 from ._records import DelayedRecord, decode_delayed, encode_id
@@ -40,11 +40,12 @@ class Rescheduling(NamedTuple):
     """The number of records whose delivery has begun."""
 
 
-def _delay_ms(delay: Duration) -> int:
+def _delay_ms(delay: timedelta) -> int:
     """Checks a delay. It rounds up, so that no record is early."""
-    if not 0 <= to_seconds(delay) <= _MAX_DELAY_MS / 1000:
-        raise Error("INVALID_REQUEST", f"delay must be from 0 to 366 days, not {to_seconds(delay)} s")
-    return to_milliseconds(delay)
+    seconds = to_seconds("delay", delay)
+    if not 0 <= seconds <= _MAX_DELAY_MS / 1000:
+        raise Error("INVALID_REQUEST", f"delay must be from 0 to 366 days, not {seconds} s")
+    return to_milliseconds(seconds)
 
 
 def _time_ms(at: datetime | int) -> int:
@@ -87,7 +88,7 @@ def cancel(connection: Connection, topic: str, ids: str | Iterable[str]) -> Canc
 
 
 def reschedule(
-    connection: Connection, topic: str, delay_id: str, delay: Duration | None, at: datetime | int | None
+    connection: Connection, topic: str, delay_id: str, delay: timedelta | None, at: datetime | int | None
 ) -> Rescheduling:
     """Gives the records with this id a new time."""
     if (delay is None) == (at is None):

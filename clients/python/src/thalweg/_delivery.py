@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from opentelemetry.trace import Span
 
-from ._durations import Duration
+from ._durations import Timeout
 from ._errors import Error
 from ._records import Position
 from ._waiting import Flag, deadline_in, wait
@@ -75,7 +75,7 @@ class Delivery:
     def __init__(self, batch: Batch, index: int) -> None:
         self._batch, self._index = batch, index
 
-    def result(self, timeout: Duration | None = None) -> Position:
+    def result(self, timeout: Timeout | None = None) -> Position:
         """Waits for the acknowledgement. Raises `Error` if the record has failed; `flush` then omits that failure.
 
         After `timeout` it raises WAIT_TIMED_OUT. The record may still be written then.

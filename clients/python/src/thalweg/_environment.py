@@ -184,6 +184,15 @@ def proxy_for(address: str) -> str | None:
     return urlsplit(url).netloc.rpartition("@")[2]
 
 
+def is_loopback(address: str) -> bool:
+    """Whether traffic to HOST:PORT stays on this machine. Names other than localhost can have any address."""
+    host = address.rpartition(":")[0].strip("[]").lower()
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 def _is_in(host: str, suffix_or_network: str) -> bool:
     with suppress(ValueError):
         return ipaddress.ip_address(host) in ipaddress.ip_network(suffix_or_network, strict=False)

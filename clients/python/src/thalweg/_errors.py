@@ -3,10 +3,11 @@
 import builtins
 import logging
 import sys
+from datetime import timedelta
 
 import grpc
 
-from ._durations import Duration, to_seconds
+from ._durations import to_seconds
 from .v1 import common_pb2
 
 log = logging.getLogger("thalweg")
@@ -63,9 +64,9 @@ class Retry(Exception):
     delay: float
     """The pause in seconds, up to a day."""
 
-    def __init__(self, delay: Duration, reason: str = "the handler has asked for a retry") -> None:
+    def __init__(self, delay: timedelta, reason: str = "the handler has asked for a retry") -> None:
         super().__init__(delay, reason)
-        self.delay = float(to_seconds(delay))
+        self.delay = to_seconds("the delay", delay)
 
     def __str__(self) -> str:
         return str(self.args[1])
@@ -74,7 +75,7 @@ class Retry(Exception):
 class Snooze(Retry):
     """Like `Retry`, but this delivery does not count. Use it for a job that is too early, or over a rate limit."""
 
-    def __init__(self, delay: Duration, reason: str = "the handler has snoozed the job") -> None:
+    def __init__(self, delay: timedelta, reason: str = "the handler has snoozed the job") -> None:
         super().__init__(delay, reason)
 
 

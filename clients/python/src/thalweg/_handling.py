@@ -1,15 +1,15 @@
 """What `Consumer` and `aio.Consumer` do around a call of the application's handler."""
 
 import inspect
-import math
 from collections.abc import Iterator, Sequence
+from datetime import timedelta
 
 from ._connection import Connection
-from ._durations import Duration, to_seconds
-from ._errors import Error, PermanentError, log
+from ._durations import to_seconds
+from ._errors import Error, PermanentError, copy, log
 from ._member import Job
 from ._options import RunOptions, check_names
-from ._records import Data, Record
+from ._records import Headers, Record
 from ._sender import Sender
 from ._subscription import Subscription
 from ._waiting import Cancelled, now, sleep
@@ -24,13 +24,23 @@ IS_ASYNCHRONOUS = "the handler is asynchronous; use thalweg.aio"
 _YIELDS = "the handler has `yield`, so calling it runs none of its code"
 
 
+def _place(record: Record) -> str:
+    return f"{record.topic}-{record.partition} at offset {record.offset}"
+
+
 def handler_failed(records: Sequence[Record], cause: BaseException) -> Error:
     """Returns the error with which a consumer stops at a record or a batch."""
-    place = f"{records[0].topic}-{records[0].partition} at offset {records[0].offset}"
     more = f" and {len(records) - 1} more" if len(records) > 1 else ""
-    error = Error("HANDLER_FAILED", f"{place}{more}: {type(cause).__name__}: {cause}")
+    error = Error("HANDLER_FAILED", f"{_place(records[0])}{more}: {type(cause).__name__}: {cause}")
     error.__cause__ = cause
     return error
+
+
+def transform_failed(record: Record, cause: Exception) -> Error:
+    """Returns the error of a transaction whose handler has failed. An outage during a `send` is retried."""
+    if isinstance(cause, Error) and cause.code == "CONNECTION_FAILED":
+        return copy(cause)
+    return handler_failed([record], cause)
 
 
 class Run:
@@ -42,22 +52,25 @@ class Run:
         subscription: Subscription,
         options: RunOptions,
         max_records: int = 1,
-        max_wait: Duration | None = None,
+        max_wait: timedelta | None = None,
     ) -> None:
         check_names(options, RunOptions)
         self._subscription, self.max_records = subscription, max_records
-        self.max_wait = None if max_wait is None else to_seconds(max_wait)
+        self.max_wait = None if max_wait is None else to_seconds("max_wait", max_wait)
         self.concurrency, self._attempts = options.get("concurrency", 1), options.get("attempts", 3)
-        self._first_pause = to_seconds(options.get("retry_pause", 0.2))
-        self._longest_pause = to_seconds(options.get("max_retry_pause", max(10.0, self._first_pause)))
+        self._first_pause = to_seconds("retry_pause", options.get("retry_pause", timedelta(milliseconds=200)))
+        longest = options.get("max_retry_pause", timedelta(seconds=max(10.0, self._first_pause)))
+        self._longest_pause = to_seconds("max_retry_pause", longest)
         self.dead_letter = options.get("dead_letter")
         if self.concurrency < 1 or self._attempts < 1:
             raise ValueError("concurrency and attempts must be at least 1")
-        if max_records < 1 or not all(0 <= one < math.inf for one in (self.max_wait or 0, self._first_pause)):
+        if self._attempts == 1 and options.keys() & {"retry_pause", "max_retry_pause"}:
+            raise ValueError("retry_pause and max_retry_pause have no effect with attempts=1")
+        if max_records < 1 or min(self.max_wait or 0, self._first_pause) < 0:
             raise ValueError("max_records must be at least 1, and max_wait and retry_pause at least 0")
         if self.dead_letter in subscription.topics:
             raise ValueError("the consumer reads its dead-letter topic, so a failed record would come back for ever")
-        self._sender = Sender(connection, {"linger": 0.0, "buffer_bytes": 64 << 20})
+        self._sender = Sender(connection, {"linger": timedelta(), "buffer_bytes": 64 << 20})
         subscription.has_many_workers = self.concurrency > 1
 
     def prepare(self) -> bool:
@@ -89,40 +102,29 @@ class Run:
         if self.dead_letter is None:
             raise handler_failed(records, cause)
         [record] = records
-        text = f"{type(cause).__name__}: {cause}".encode(errors="replace")
-
-        def origin(error_bytes: int, **more: str) -> list[tuple[str, Data]]:
-            error = text[:error_bytes].decode(errors="ignore")
-            named = {"topic": record.topic, "partition": record.partition, "offset": record.offset, "error": error}
-            return [(f"thalweg-dead-letter-{name}", str(value)) for name, value in (named | more).items()]
-
-        # A null value would delete the key in a compacted topic.
-        letters: list[tuple[Data, Data, list[tuple[str, Data]]]] = [
-            (record.value, record.key, [*record.headers, *origin(1000)]),
-            (b"", record.key, [*record.headers, *origin(1000, omitted="value")]),
-            (b"", None, origin(100, omitted="key,value,headers")),
-        ]
+        text = f"{type(cause).__name__}: {cause}".encode(errors="replace")[:1000].decode(errors="ignore")
+        origin = {"topic": record.topic, "partition": record.partition, "offset": record.offset, "error": text}
+        headers = [*record.headers, *((f"thalweg-dead-letter-{name}", str(value)) for name, value in origin.items())]
         with self._subscription.until_stop():
             try:
-                self._write_one_of(self.dead_letter, letters)
+                self._write_letter(self.dead_letter, record, headers)
             except Cancelled:
                 return False
         return True
 
-    def _write_one_of(self, topic: str, letters: list[tuple[Data, Data, list[tuple[str, Data]]]]) -> None:
-        """Writes the first letter that fits. Waits for the cluster without limit."""
+    def _write_letter(self, topic: str, record: Record, headers: Headers) -> None:
+        """Waits for the cluster without limit."""
         while True:
             try:
-                self._sender.send(topic, *letters[0], None, None).result()
+                self._sender.send(topic, record.value, record.key, headers, None, None).result()
                 return
             except Error as error:
-                if error.code == "MESSAGE_TOO_LARGE" and len(letters) > 1:
-                    log.warning("a dead letter does not fit into %s, so it lacks a part of its record", topic)
-                    del letters[0]
-                elif not error.retriable or error.code == "UNKNOWN_TOPIC":
+                if error.code == "MESSAGE_TOO_LARGE":
+                    text = f"the dead letter of {_place(record)} does not fit; raise max.message.bytes of {topic}"
+                    raise Error(error.code, f"{text}: {error.message}") from None
+                if not error.retriable or error.code == "UNKNOWN_TOPIC":
                     raise
-                else:
-                    sleep(1)
+                sleep(1)
 
     def close(self) -> None:
         """Drops the dead letters for which nothing waits any more. Their records are not committed."""

@@ -147,7 +147,7 @@ class Member:
         self._revoke_all()
 
     def handle(self, event: group_pb2.SubscribeResponse) -> None:
-        """Applies an event of the stream."""
+        """Applies an event of the stream. Raises an error that ends the member."""
         self.is_joined = self.is_joined or not event.HasField("lost")
         match event.WhichOneof("event"):
             case "records":
@@ -306,9 +306,10 @@ class Member:
         partition = self._partitions.get((data.topic, data.partition))
         if partition and partition.is_reading and data.tag >= partition.last_seek:
             if records and partition.is_sought and not partition.is_resumed and records[0].offset < partition.done:
-                log.warning(
-                    "%s has no offset %d; continuing at %d", _names([partition]), partition.done, records[0].offset
-                )
+                # The broker has begun again at the first record. Neither that nor the seek may be committed.
+                text = f"the seek to {partition.done} is after the end of {_names([partition])}"
+                partition.done, partition.leader_epoch = partition.marked = partition.committed, -1
+                raise Error("OFFSET_OUT_OF_RANGE", text)
             epoch = data.last_leader_epoch if data.HasField("last_leader_epoch") else -1
             # An event without records costs no credit, but it takes memory.
             partition.chunks.append(_Chunk(records, data.next_offset, epoch, max(size, _RECORD_CREDIT)))

@@ -1,11 +1,10 @@
-"""The keyword arguments that `Client` and `aio.Client` share. A duration is a `timedelta` or seconds."""
+"""The keyword arguments that `Client` and `aio.Client` share."""
 
 from collections.abc import Callable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from os import PathLike
 from typing import Literal, TypedDict
 
-from ._durations import Duration
 from ._records import TopicPartition
 
 
@@ -24,25 +23,28 @@ class ClientOptions(TypedDict, total=False):
     """A token, or a function that returns the current one. It is called for each request, and must not hang."""
     token_file: str | PathLike[str]
     """A file with a token, which is read for each request. Default: THALWEG_TOKEN_FILE."""
-    timeout: Duration
-    """The time limit, with retries, for calls about topics, for reads, and for a consumer's last commit. Default 30."""
+    allow_plaintext_credentials: bool
+    """Whether a token may go without TLS to an address that is not loopback. Everyone on the network can then read it.
+    Default: true if THALWEG_ALLOW_PLAINTEXT_CREDENTIALS is `true`."""
+    timeout: timedelta
+    """The time limit, with retries, for calls about topics, reads, and a consumer's last commit. Default 30 s."""
 
 
 class ProducerOptions(TypedDict, total=False):
     """Options of a producer."""
 
-    linger: Duration
-    """How long a batch waits for more records. Default: only while a request is under way, and at most 0.005."""
+    linger: timedelta
+    """How long a batch waits for more records. Default: only while a request is under way, and at most 5 ms."""
     buffer_bytes: int
     """The most bytes of records without an acknowledgement. `send` waits for room. Default 32 MiB."""
-    delivery_timeout: Duration
-    """The time limit for a record in the buffer, with retries. It also limits the wait for room. Default 120."""
+    delivery_timeout: timedelta
+    """The time limit for a record in the buffer, with retries. It also limits the wait for room. Default 120 s."""
 
 
 class SendOptions(TypedDict, total=False):
     """Options of one record. Give at most one of `delay`, `deliver_at` and `expected_offset`."""
 
-    delay: Duration | None
+    delay: timedelta | None
     """How long the cluster keeps the record before it appears in the topic. At most 366 days."""
     deliver_at: datetime | int | None
     """When the record appears in the topic. A number counts milliseconds since the Unix epoch."""
@@ -63,12 +65,12 @@ class ConsumerOptions(TypedDict, total=False):
     """Where to start in a partition without a committed offset. Default: earliest."""
     read_uncommitted: bool
     """Whether to get the records of open and aborted transactions too. Default false."""
-    commit_interval: Duration
-    """The time between two commits. Default 5."""
-    job_timeout: Duration
-    """The time limit for handling one record. After it the consumer leaves the group and fails. Default 3,600."""
-    session_timeout: Duration
-    """How long the group waits for a member that has vanished. Default: the coordinators' setting, usually 45."""
+    commit_interval: timedelta
+    """The time between two commits. Default 5 s."""
+    job_timeout: timedelta
+    """The time limit for handling one record. After it the consumer leaves the group and fails. Default 1 h."""
+    session_timeout: timedelta
+    """How long the group waits for a member that has vanished. Default: the coordinators' setting, usually 45 s."""
     instance_id: str
     """Makes the member static: it keeps its partitions through a restart within the session timeout."""
     auto_commit: bool
@@ -86,10 +88,10 @@ class RunOptions(TypedDict, total=False):
     """The most calls at the same time. Each partition is in one call at a time. Default 1."""
     attempts: int
     """How often the handler is called for a record that fails. Default 3."""
-    retry_pause: Duration
-    """The pause before the second attempt. Each further pause is twice as long. Default 0.2."""
-    max_retry_pause: Duration
-    """The longest pause between two attempts. Default: 10, or `retry_pause` if that is longer."""
+    retry_pause: timedelta
+    """The pause before the second attempt. Each further pause is twice as long. Default 200 ms."""
+    max_retry_pause: timedelta
+    """The longest pause between two attempts. Default: 10 s, or `retry_pause` if that is longer."""
     dead_letter: str | None
     """The topic for records that have failed in all attempts. Without it the consumer stops at such a record."""
 
@@ -102,7 +104,8 @@ class ReadOptions(TypedDict, total=False):
     partitions: Sequence[int]
     """The partitions to read. Default: all, including those that are added later."""
     until_end: bool
-    """Whether to stop at the end that the topic has when reading begins. Default: wait for new records."""
+    """Whether to stop at the end that the topic has when reading begins. Default: wait for new records.
+    It first waits for the transactions that are open then, and raises WAIT_TIMED_OUT after the client's `timeout`."""
     read_uncommitted: bool
     """Whether to get the records of open and aborted transactions too. Default false."""
 
@@ -113,7 +116,5 @@ def check_names(options: object, known: type) -> None:
     if unknown := options.keys() - known.__annotations__.keys():
         raise TypeError(f"unknown option {min(unknown)!r}; the options are: {', '.join(known.__annotations__)}")
     for name, value in options.items():
-        if isinstance(value, str) and known.__annotations__[name] in (Duration, Duration | None):
-            raise TypeError(f"the option {name} must be a timedelta or seconds, not the text {value!r}")
         if isinstance(value, str) and (kind := known.__annotations__[name]) in (bool, int):
             raise TypeError(f"the option {name} must be of the type {kind.__name__}, not the text {value!r}")

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing_extensions import Self, Unpack
 
 from ._delivery import Delivery
-from ._durations import Duration
+from ._durations import Timeout
 from ._options import SendOptions
 from ._records import Data, Headers, Message, to_messages
 from ._sender import Sender
@@ -31,8 +31,9 @@ class Producer:
         timestamp_ms: int | None = None,
         **options: Unpack[SendOptions],
     ) -> Delivery:
-        """Puts a record in the buffer, and waits only if the buffer is full. The first call looks the topic up.
+        """Puts a record in the buffer. It waits only for room, and for the topic's number of partitions.
 
+        That number is looked up at the first call, and for a key or a message id if it is older than 2 s.
         Records with the same key go to the same partition. Without `timestamp_ms`, the broker sets the time.
         `SendOptions` describes `delay`, `deliver_at`, `delay_id`, `expected_offset` and `message_id`.
         """
@@ -50,7 +51,7 @@ class Producer:
         options = SendOptions(expected_offset=expected_offset)
         return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms, options, rest)
 
-    def flush(self, timeout: Duration | None = None) -> None:
+    def flush(self, timeout: Timeout | None = None) -> None:
         """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised.
 
         After `timeout` it raises WAIT_TIMED_OUT, and the records stay in the buffer.
@@ -58,7 +59,7 @@ class Producer:
         if failure := self._sender.flush(deadline_in(timeout)):
             raise failure
 
-    def close(self, timeout: Duration | None = None) -> None:
+    def close(self, timeout: Timeout | None = None) -> None:
         """Flushes, and refuses further records. The records that are left after `timeout` fail."""
         if failure := self._sender.close(deadline_in(timeout)):
             raise failure

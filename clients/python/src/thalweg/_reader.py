@@ -7,7 +7,7 @@ from . import _admin
 from ._connection import Connection
 from ._errors import Error, from_field, log
 from ._options import ReadOptions, check_names
-from ._records import Record, decode, isolation
+from ._records import Record, check_time, decode, isolation
 from ._waiting import now, sleep
 from .v1 import consumer_pb2
 from .v1.consumer_pb2 import OFFSET_SPEC_EARLIEST, OFFSET_SPEC_LATEST, OFFSET_SPEC_TIMESTAMP
@@ -30,7 +30,7 @@ class Reader:
         known = _admin.metadata(connection, topic)
         self._topic_id = bytes.fromhex(known.topic_id)
         partitions = options.get("partitions", range(len(known.partitions)))
-        self._ends = self._offsets(partitions, OFFSET_SPEC_LATEST) if options.get("until_end") else None
+        self._ends = self._stable_ends(partitions) if options.get("until_end") else None
         self._follows_new_partitions = "partitions" not in options and self._ends is None
         self._looked_up_at = now()
         self._positions = {
@@ -39,12 +39,24 @@ class Reader:
         }
         self._failing_since: dict[int, float] = {}
 
+    def _stable_ends(self, partitions: Iterable[int]) -> dict[int, int]:
+        """Returns the ends of all acknowledged records, once no open transaction hides records before them."""
+        ends = self._offsets(partitions, OFFSET_SPEC_LATEST, uncommitted=True)
+        deadline = now() + self._connection.timeout
+        while held := [index for index, end in self._offsets(ends, OFFSET_SPEC_LATEST).items() if end < ends[index]]:
+            if now() > deadline:
+                text = f"an open transaction hides records of {self._topic}-{held[0]}; end it, or read again later"
+                raise Error("WAIT_TIMED_OUT", text, True)
+            sleep(_RETRY_PAUSE)
+        return ends
+
     def _first_offsets(self, partitions: Iterable[int]) -> dict[int, int]:
         if self._start == "earliest":
             return self._offsets(partitions, OFFSET_SPEC_EARLIEST)
         latest = self._offsets(partitions, OFFSET_SPEC_LATEST)
         if isinstance(self._start, datetime):
-            found = self._offsets(partitions, OFFSET_SPEC_TIMESTAMP, round(self._start.timestamp() * 1000))
+            time_ms = check_time("start", round(self._start.timestamp() * 1000))
+            found = self._offsets(partitions, OFFSET_SPEC_TIMESTAMP, time_ms)
             return {index: offset if offset >= 0 else latest[index] for index, offset in found.items()}
         if isinstance(self._start, int):
             for index, earliest in self._offsets(partitions, OFFSET_SPEC_EARLIEST).items():
@@ -54,8 +66,10 @@ class Reader:
             return dict.fromkeys(partitions, self._start)
         return latest
 
-    def _offsets(self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0) -> dict[int, int]:
-        request = consumer_pb2.ListOffsetsRequest(isolation_level=self._isolation)
+    def _offsets(
+        self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0, uncommitted: bool = False
+    ) -> dict[int, int]:
+        request = consumer_pb2.ListOffsetsRequest(isolation_level=isolation(True) if uncommitted else self._isolation)
         for index in partitions:
             request.partitions.add(
                 topic=self._topic, topic_id=self._topic_id, partition=index, spec=spec, timestamp_ms=time_ms

@@ -18,6 +18,8 @@ Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 """Headers to write. A list of pairs may repeat a name."""
 
 _MAX_ID_BYTES = 249
+# Milliseconds before March 1973 can only be meant as seconds, and those after the year 9999 as a smaller unit.
+_FIRST_TIME_MS, _LAST_TIME_MS = 100_000_000_000, 253_402_300_799_999
 _PROPAGATOR = TraceContextTextMapPropagator()
 
 
@@ -148,6 +150,15 @@ def encode_id(name: str, given: str) -> bytes:
     return encoded
 
 
+def check_time(name: str, time_ms: int) -> int:
+    """Returns milliseconds since the Unix epoch. Refuses a time that can only be meant in another unit."""
+    if 0 < time_ms < _FIRST_TIME_MS or time_ms > _LAST_TIME_MS:
+        unit = "seconds" if time_ms < _FIRST_TIME_MS else "microseconds or nanoseconds"
+        text = f"{name} is {time_ms} ms after 1970, which can only be meant as {unit}; give milliseconds"
+        raise Error("INVALID_REQUEST", text)
+    return time_ms
+
+
 def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2.Header]:
     """Converts headers. Unless they have a trace context, adds that of the span, or else the current one."""
     encoded = []
@@ -177,6 +188,8 @@ def _link(span: trace.Span, headers: list[common_pb2.Header]) -> None:
 
 def encode(message: Message, span: trace.Span | None) -> common_pb2.Record:
     """Converts a record to write."""
+    if message.timestamp_ms is not None:
+        check_time("timestamp_ms", message.timestamp_ms)
     key, value, headers = to_bytes(message.key), to_bytes(message.value), encode_headers(message.headers, span)
     return common_pb2.Record(key=key, value=value, headers=headers, timestamp_ms=message.timestamp_ms)
 

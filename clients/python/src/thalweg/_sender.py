@@ -18,6 +18,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import timedelta
 
 from . import _admin, _delays, _tracing
 from ._connection import Connection
@@ -27,7 +28,7 @@ from ._environment import before_termination, has_program_ended, start_thread
 from ._errors import Error, OffsetConflict, copy, log
 from ._options import ProducerOptions, SendOptions, check_names
 from ._partitioner import partition_for_key
-from ._records import Data, Headers, Message, Position, encode, encode_headers, encode_id, to_bytes
+from ._records import Data, Headers, Message, Position, check_time, encode, encode_headers, encode_id, to_bytes
 from ._waiting import STEP, Cancelled, Line, after_fork, holding, now, sleep_until, wait
 from .v1 import common_pb2, producer_pb2
 
@@ -38,8 +39,8 @@ _MESSAGE_ID = "thalweg-message-id"
 # A batch stays below the 1 MiB that nginx allows for a request by default.
 _BATCH_BYTES = 512 << 10
 _MAX_RECORD_BYTES = 63 << 20
-# Without the option `linger`, a batch waits at most so many seconds for the requests that are under way.
-_MAX_ADAPTIVE_LINGER = 0.005
+# Without the option `linger`, a batch waits at most this long for the requests that are under way.
+_MAX_ADAPTIVE_LINGER = timedelta(milliseconds=5)
 # The bytes that a record and a header count beside their data.
 _RECORD_OVERHEAD = 64
 _HEADER_OVERHEAD = 16
@@ -47,7 +48,9 @@ _HEADER_OVERHEAD = 16
 _LAST_SECONDS = 3.0
 _MAX_THREADS = 32
 _MAX_FAILED_BATCHES = 1_000
-# The seconds between two lookups of the number of partitions.
+# A number of partitions routes keys only for so many seconds after its request. Adding partitions waits as long.
+_COUNT_LEASE = 2.0
+# The seconds between two lookups for records without a key.
 _METADATA_AGE = 30.0
 # A partition whose write takes longer gets no further records without a key, in seconds.
 _STALL_TIME = 1.0
@@ -77,6 +80,10 @@ class _Topic:
     looked_up_at: float
     # The partitions that have a leader, or all if none has.
     online: list[int]
+    # When the answered lookup and the newest lookup began. The lease also runs while the process is frozen, so these
+    # are monotonic times.
+    leased_at: float = -math.inf
+    renewed_at: float = -math.inf
     # Selects the one that gets the records without a key. It changes with each batch.
     sticky: int = field(default_factory=lambda: random.randrange(1 << 30))
 
@@ -101,9 +108,9 @@ class Sender:
         check_names(options, ProducerOptions)
         self._connection, self._transactional_id = connection, transactional_id
         self._is_adaptive = "linger" not in options
-        self._linger = to_seconds(options.get("linger", _MAX_ADAPTIVE_LINGER))
+        self._linger = to_seconds("linger", options.get("linger", _MAX_ADAPTIVE_LINGER))
         self._buffer_bytes = options.get("buffer_bytes", 32 << 20)
-        self.timeout = to_seconds(options.get("delivery_timeout", 120.0))
+        self.timeout = to_seconds("delivery_timeout", options.get("delivery_timeout", timedelta(minutes=2)))
         if not 0 <= self._linger < self.timeout or self._buffer_bytes <= 0:
             raise ValueError("linger must be from 0 to below delivery_timeout, and buffer_bytes above 0")
         self._is_closed = False
@@ -145,8 +152,9 @@ class Sender:
 
     def look_up(self, topic: str, began: float) -> _Topic:
         """Gets the number of partitions for a call that began at this time. Calls at the same time share one lookup."""
+        expired = time.monotonic() - _COUNT_LEASE
         with holding(self._lookup_lock):
-            if (known := self._topics.get(topic)) and known.looked_up_at > began:
+            if (known := self._topics.get(topic)) and known.looked_up_at > began and known.leased_at > expired:
                 return known
             if (failed := self._failed_lookup) and failed[0] == topic and failed[1] > began:
                 raise copy(failed[2])
@@ -157,12 +165,25 @@ class Sender:
                 raise
 
     def _look_up_now(self, topic: str, deadline: float) -> _Topic:
+        requested_at = time.monotonic()
         found = _admin.metadata(self._connection, topic, deadline).partitions
         online = [one.partition for one in found if one.leader_id >= 0] or list(range(len(found)))
         with self.lock:
             known = self._topics.setdefault(topic, _Topic(len(found), 0, online))
-            known.partitions, known.online, known.looked_up_at = len(found), online, now()
+            if requested_at >= known.leased_at:
+                known.partitions, known.online, known.looked_up_at = len(found), online, now()
+                known.leased_at, known.renewed_at = requested_at, max(requested_at, known.renewed_at)
             return known
+
+    def _renew(self, topic: str) -> None:
+        """Looks a topic up in the background. After a failure, the lease ends, and a `send` reports the cause."""
+
+        def renew() -> None:
+            with suppress(Error):
+                self._look_up_now(topic, now() + _COUNT_LEASE / 2)
+
+        self._topics[topic].renewed_at = time.monotonic()
+        start_thread("lookup", renew)
 
     def send(
         self,
@@ -209,15 +230,24 @@ class Sender:
             if size > self._buffer_bytes or size > _MAX_RECORD_BYTES:
                 limit = min(self._buffer_bytes, _MAX_RECORD_BYTES)
                 raise Error("MESSAGE_TOO_LARGE", f"the record needs {size} bytes, and this producer's limit is {limit}")
-            known = self._topics.get(topic)
-            if known is None or (partition is not None and partition >= known.partitions):
+            if timestamp_ms is not None:
+                check_time("timestamp_ms", timestamp_ms)
+            hashed = message_id if key is None else key
+            needs_lease = partition is None and (hashed is not None or expected is not None)
+            known, called_at = self._topics.get(topic), time.monotonic()
+            if (
+                known is None
+                or (needs_lease and called_at - known.leased_at > _COUNT_LEASE)
+                or (partition is not None and partition >= known.partitions)
+            ):
                 if not block:
                     raise BlockingIOError
                 known = self.look_up(topic, began or now())
+            elif called_at - known.renewed_at > (_COUNT_LEASE / 2 if needs_lease else _METADATA_AGE):
+                self._renew(topic)
             if partition is None and expected is not None:
                 partition = known.common_partition([key, *(to_bytes(one.key) for one in rest)])
             elif partition is None:
-                hashed = message_id if key is None else key
                 partition = known.keyless() if hashed is None else partition_for_key(hashed, known.partitions)
             elif not 0 <= partition < known.partitions:
                 raise Error("UNKNOWN_PARTITION", f"topic {topic} has the partitions 0 to {known.partitions - 1}")
@@ -364,14 +394,6 @@ class Sender:
                 waiting.is_scheduled = False
                 self._scheduled -= 1
 
-    def _refresh(self, topic: str) -> None:
-        """Looks a topic up again if that is due. After a failure, the old number of partitions stays."""
-        known = self._topics[topic]
-        if now() - known.looked_up_at > _METADATA_AGE:
-            known.looked_up_at = now()
-            with suppress(Error):
-                self._look_up_now(topic, now() + 1)
-
     def _finish(self, batch: Batch, outcomes: Outcomes) -> None:
         """Gives a batch its outcomes, unless it has some, and tells all that wait for them."""
         with self.lock:
@@ -476,7 +498,6 @@ class Sender:
             offsets = [-1] * count
         waiting.sequence = (waiting.sequence + count) & 0x7FFFFFFF
         self._cause = None
-        self._refresh(batch.topic)
         return offsets
 
     def _next_identity(self, waiting: _Queue, deadline: float, on_retry: Callable[[Error], None]) -> Identity:

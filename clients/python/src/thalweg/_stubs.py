@@ -36,9 +36,9 @@ class _Method:
         if timeout is None and self._kind == "unary_unary":
             timeout = connection.timeout
         try:
-            return getattr(method, how)(request, timeout, (*(metadata or ()), *connection.metadata()), **more)
+            return getattr(method, how)(request, timeout, (*(metadata or ()), *connection.authorization()), **more)
         except grpc.RpcError as status:
-            raise connection.failed(link, status) from None
+            raise connection.failed(link, status) from status
 
     __call__ = partialmethod(_call, "__call__")
     with_call = partialmethod(_call, "with_call")

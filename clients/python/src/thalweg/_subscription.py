@@ -9,6 +9,7 @@ import uuid
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import grpc
@@ -71,12 +72,13 @@ class Subscription:
     ) -> None:
         check_names(options, ConsumerOptions)
         self._connection = connection
-        self._commit_interval = to_seconds(options.get("commit_interval", 5.0))
-        self._job_timeout = to_seconds(options.get("job_timeout", 3600.0))
+        self._has_commit_interval = "commit_interval" in options
+        self._commit_interval = to_seconds("commit_interval", options.get("commit_interval", timedelta(seconds=5)))
+        self._job_timeout = to_seconds("job_timeout", options.get("job_timeout", timedelta(hours=1)))
         if (start := options.get("start", "earliest")) not in _STARTS:
             raise ValueError('start must be "earliest" or "latest"')
         if not 1 <= self._job_timeout <= 86_400:
-            raise ValueError("job_timeout must be from 1 to 86,400 seconds")
+            raise ValueError("job_timeout must be from 1 s to 24 h")
         self._options = group_pb2.MemberOptions(
             group_id=group,
             member_id=str(uuid.uuid4()),
@@ -87,8 +89,10 @@ class Subscription:
             isolation_level=isolation(options.get("read_uncommitted", False)),
             # This also limits how long a rebalance waits for a job.
             max_poll_interval_ms=round(self._job_timeout * 1000),
-            session_timeout_ms=to_milliseconds(options["session_timeout"]) if "session_timeout" in options else None,
         )
+        if "session_timeout" in options:
+            seconds = to_seconds("session_timeout", options["session_timeout"])
+            self._options.session_timeout_ms = to_milliseconds(seconds)
         self.topics = list(self._options.subscription.topics)
         self.group = group
         self.server = connection.server
@@ -120,6 +124,8 @@ class Subscription:
         """Joins the group."""
         if self._pid:
             raise Error("CLOSED", "a consumer runs only once; create a new one")
+        if is_transactional and self._has_commit_interval:
+            raise ValueError("commit_interval has no effect in transform, whose transactions commit the offsets")
         self._pid, self._member.is_transactional = os.getpid(), is_transactional
         self._receiver.start()
         threading.Thread(target=self._keep, name="thalweg-member", daemon=True).start()
@@ -222,20 +228,30 @@ class Subscription:
         cause = self._connection.last_failure
         return Health(f"the consumer is not in its group: {cause}" if cause else "the consumer has not joined yet", [])
 
-    def prepare(self, step: Callable[[], object]) -> bool:
-        """Repeats a step before the start until the cluster answers. Returns false after a stop."""
+    def prepare(self, step: Callable[[], object], as_member: bool = False) -> bool:
+        """Repeats a step before the first job until the cluster answers. Returns false after a stop.
+
+        With `as_member`, the step runs only while the member has its place in the group.
+        """
         outer = cancellation.get()
-        while not self.is_stopping:
+
+        def is_stopped() -> object:
+            return self.is_stopping or (outer and outer())
+
+        def must_pause() -> object:
+            return is_stopped() or (as_member and not self._member.is_joined)
+
+        while not is_stopped():
             try:
-                with cancellable(lambda: self.is_stopping or (outer and outer())):
-                    step()
-                return True
-            except Cancelled:
-                self.is_stopping = True
+                if not must_pause():
+                    with cancellable(must_pause):
+                        step()
+                    return True
             except Error as error:
-                if not error.retriable or error.code == "UNKNOWN_TOPIC":
+                if not isinstance(error, Cancelled) and (not error.retriable or error.code == "UNKNOWN_TOPIC"):
                     raise
-                time.sleep(_TICK)
+            time.sleep(_TICK)
+        self.is_stopping = True
         return False
 
     def until_stop(self) -> AbstractContextManager[None]:

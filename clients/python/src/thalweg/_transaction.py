@@ -5,12 +5,13 @@ import os
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from datetime import timedelta
 
 from typing_extensions import Self, Unpack
 
 from ._connection import Connection
 from ._delivery import Delivery
-from ._durations import Duration, to_seconds
+from ._durations import Timeout, to_seconds
 from ._errors import Error, copy, from_field, log
 from ._options import SendOptions
 from ._records import Data, Headers, Message, to_messages
@@ -114,11 +115,11 @@ class TransactionalProducer:
     The end of a `with` block closes it.
     """
 
-    def __init__(self, connection: Connection, sender: Sender, transactional_id: str, timeout: Duration) -> None:
+    def __init__(self, connection: Connection, sender: Sender, transactional_id: str, timeout: timedelta) -> None:
         if not transactional_id:
             raise ValueError("the transactional id is empty")
         self._connection, self._sender, self._id = connection, sender, transactional_id
-        self._timeout_ms = round(to_seconds(timeout) * 1000)
+        self._timeout_ms = round(to_seconds("transaction_timeout", timeout) * 1000)
         self._identity: Identity | None = None
         self._used_at = 0.0
         self._open: Transaction | None = None
@@ -280,7 +281,7 @@ class TransactionalProducer:
             if result.HasField("error"):
                 raise from_field(result.error)
 
-    def close(self, timeout: Duration | None = None) -> None:
+    def close(self, timeout: Timeout | None = None) -> None:
         """Aborts an open transaction, and refuses further ones. Waits up to `timeout` for a running commit."""
         if self._pid not in (None, os.getpid()):
             return

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from typing import TypeVar
 
-from ._durations import Duration, to_seconds
+from ._durations import Timeout, timeout_seconds
 from ._errors import Error
 
 Result = TypeVar("Result")
@@ -86,9 +86,9 @@ def after_fork(reset: Callable[[], object]) -> None:
 after_fork(clock.reset)
 
 
-def deadline_in(timeout: Duration | None) -> float:
+def deadline_in(timeout: Timeout | None) -> float:
     """Returns the end of a time limit. None means no limit."""
-    return math.inf if timeout is None else now() + to_seconds(timeout)
+    return math.inf if timeout is None else now() + timeout_seconds(timeout)
 
 
 @contextmanager

@@ -6,12 +6,13 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import grpc
 
 from ._connection import Connection, backoff
-from ._durations import Duration, to_seconds
+from ._durations import to_seconds
 from ._errors import Error, PermanentError, Reject, Retry, Snooze, log, ungrouped
 from ._locks import Lock, Locks, place
 from ._waiting import now, wait
@@ -35,10 +36,10 @@ class _Call:
 class WorkStream:
     """Gives out the jobs of one worker. It can be started once."""
 
-    def __init__(self, connection: Connection, group: str, topics: str | Sequence[str], lock: Duration | None) -> None:
-        lock = None if lock is None else to_seconds(lock)
-        if lock is not None and not 1 <= lock <= 43_200:
-            raise ValueError("lock must be from 1 to 43,200 seconds")
+    def __init__(self, connection: Connection, group: str, topics: str | Sequence[str], lock: timedelta | None) -> None:
+        seconds = None if lock is None else to_seconds("lock", lock)
+        if seconds is not None and not 1 <= seconds <= 43_200:
+            raise ValueError("lock must be from 1 s to 12 h")
         self.group = group
         self.server = connection.server
         self.on_change: Callable[[], object] | None = None
@@ -49,7 +50,7 @@ class WorkStream:
             group_id=group,
             topics=[topics] if isinstance(topics, str) else topics,
             client_id="thalweg-python",
-            lock_ms=None if lock is None else round(lock * 1000),
+            lock_ms=None if seconds is None else round(seconds * 1000),
         )
         self._pid: int | None = None
         self._mutex = threading.Lock()

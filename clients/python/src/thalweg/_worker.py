@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from typing_extensions import Self
 
-from ._durations import Duration
+from ._durations import Timeout
 from ._handling import IS_ASYNCHRONOUS, check_finished, check_handler
 from ._records import Job
 from ._tracing import note_result, traced
@@ -78,7 +78,7 @@ class Worker:
         """Asks the worker to finish its running jobs, and to give back the others. A signal handler may call this."""
         self._stream.stop()
 
-    def close(self, timeout: Duration | None = None) -> None:
+    def close(self, timeout: Timeout | None = None) -> None:
         """Stops the worker and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if threading.get_ident() in self._threads:
             self.stop()

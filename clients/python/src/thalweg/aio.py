@@ -11,7 +11,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext, suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, ParamSpec, TypeVar, cast, overload
 
@@ -22,7 +22,7 @@ from . import _client, _consumer, _delivery, _producer, _records, _sender, _tran
 from ._admin import PartitionLag, ResetTarget, Topic
 from ._dead_records import DeadRecord, Redrive
 from ._delays import Cancellation, Rescheduling
-from ._durations import Duration, to_seconds
+from ._durations import Timeout, timeout_seconds
 from ._errors import Error
 from ._handling import (
     TRANSACTION_RECORDS,
@@ -33,6 +33,7 @@ from ._handling import (
     check_handlers,
     handler_failed,
     recover,
+    transform_failed,
 )
 from ._locks import Lock
 from ._member import Job
@@ -65,12 +66,13 @@ class Delivery:
     def __init__(self, delivery: _delivery.Delivery) -> None:
         self._delivery = delivery
 
-    async def result(self, timeout: Duration | None = None) -> Position:
+    async def result(self, timeout: Timeout | None = None) -> Position:
         """Waits for the acknowledgement. See `thalweg.Delivery.result`."""
         if not self.done():
             done = asyncio.Event()
             self._delivery._listen(wake := _in_this_loop(done.set))
-            timer = None if timeout is None else asyncio.get_running_loop().call_later(to_seconds(timeout), done.set)
+            loop = asyncio.get_running_loop()
+            timer = None if timeout is None else loop.call_later(timeout_seconds(timeout), done.set)
             try:
                 await done.wait()
             finally:
@@ -147,7 +149,7 @@ class Producer:
         timestamp_ms: int | None = None,
         **options: Unpack[SendOptions],
     ) -> Delivery:
-        """Puts a record in the buffer, and waits only if the buffer is full. The first call looks the topic up."""
+        """Puts a record in the buffer. See `thalweg.Producer.send`."""
         producer = self._producer
         return await _send(producer._sender, producer._topic, value, key, headers, partition, timestamp_ms, options)
 
@@ -162,13 +164,13 @@ class Producer:
         """Writes all records if their partition ends at `expected_offset`. See `thalweg.Producer.send_all`."""
         return await _send_all(self._producer._sender, self._producer._topic, records, expected_offset, key, partition)
 
-    async def flush(self, timeout: Duration | None = None) -> None:
+    async def flush(self, timeout: Timeout | None = None) -> None:
         """Waits for all earlier records. See `thalweg.Producer.flush`."""
         sender = self._producer._sender
         if failure := await _in_thread(sender.end_flush, sender.begin_flush(), deadline_in(timeout)):
             raise failure
 
-    async def close(self, timeout: Duration | None = None) -> None:
+    async def close(self, timeout: Timeout | None = None) -> None:
         """Flushes, and refuses further records. The records that are left after `timeout` fail."""
         await _in_thread(self._producer.close, timeout)
 
@@ -273,7 +275,7 @@ class TransactionalProducer:
                 await asyncio.shield(asyncio.wrap_future(aborting))
             raise
 
-    async def close(self, timeout: Duration | None = None) -> None:
+    async def close(self, timeout: Timeout | None = None) -> None:
         """Aborts an open transaction, and refuses further ones. Waits up to `timeout` for a running commit."""
         await _in_thread(self._producer.close, timeout)
 
@@ -350,7 +352,12 @@ class Consumer:
         await self._run(lambda records: handler(records[0]), run)
 
     async def run_batches(
-        self, handler: BatchHandler, *, max_records: int = 500, max_wait: Duration = 1.0, **options: Unpack[RunOptions]
+        self,
+        handler: BatchHandler,
+        *,
+        max_records: int = 500,
+        max_wait: timedelta = timedelta(seconds=1),
+        **options: Unpack[RunOptions],
     ) -> None:
         """Like `run`, but the handler gets a list. See `thalweg.Consumer.run_batches`."""
         check_handlers(handler, self._subscription)
@@ -423,11 +430,11 @@ class Consumer:
         if not isinstance(producer, TransactionalProducer):
             raise TypeError("the first argument must come from client.transactional_producer")
         subscription = self._subscription
-        if not await _in_thread(subscription.prepare, producer._producer._take_over):
-            return
         self._start(is_transactional=True)
         job, timeouts = None, 0
         try:
+            # Taking the id over fences its last process, so the group must first have accepted this one.
+            await _in_thread(subscription.prepare, producer._producer._take_over, as_member=True)
             while job := await self._next(handler, job, TRANSACTION_RECORDS):
                 try:
                     offsets = partial(subscription.offsets_of, job)
@@ -453,7 +460,7 @@ class Consumer:
                 with traced([record], self._subscription.group, self._subscription.server):
                     result = await _awaited(handler(record, transaction))
             except Exception as cause:
-                raise handler_failed([record], cause) from cause
+                raise transform_failed(record, cause) from cause
             _check_awaited(result)
             if now() > until:
                 return self._subscription.shorten(job, handled)
@@ -477,7 +484,7 @@ class Consumer:
         """Asks the consumer to finish its current records, commit and leave."""
         self._consumer.stop()
 
-    async def close(self, timeout: Duration | None = None) -> None:
+    async def close(self, timeout: Timeout | None = None) -> None:
         """Stops the consumer and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if asyncio.current_task() in self._workers:
             self.stop()
@@ -551,7 +558,7 @@ class Worker:
         """Asks the worker to finish its running jobs, and to give back the others."""
         self._stream.stop()
 
-    async def close(self, timeout: Duration | None = None) -> None:
+    async def close(self, timeout: Timeout | None = None) -> None:
         """Stops the worker and waits until it has left, at most for `timeout`. A handler must use `stop`."""
         if asyncio.current_task() in self._tasks:
             self.stop()
@@ -577,7 +584,11 @@ class Client:
         return Producer(self._client.producer(topic, **options))
 
     def transactional_producer(
-        self, transactional_id: str, *, transaction_timeout: Duration = 60.0, **options: Unpack[ProducerOptions]
+        self,
+        transactional_id: str,
+        *,
+        transaction_timeout: timedelta = timedelta(minutes=1),
+        **options: Unpack[ProducerOptions],
     ) -> TransactionalProducer:
         """Returns a producer of transactions. Each process needs its own id, which it keeps through restarts."""
         return TransactionalProducer(
@@ -588,7 +599,7 @@ class Client:
         """Returns a member of the group. The members share the partitions of the topics."""
         return Consumer(self._client.consumer(topics, group=group, **options))
 
-    def worker(self, group: str, topics: str | Sequence[str], *, lock: Duration | None = None) -> Worker:
+    def worker(self, group: str, topics: str | Sequence[str], *, lock: timedelta | None = None) -> Worker:
         """Returns a worker of the queue `group`. See `thalweg.Client.worker`."""
         return Worker(self._client.worker(group, topics, lock=lock))
 
@@ -655,9 +666,13 @@ class Client:
         """Deletes a topic. By default, the cluster keeps its data for a day."""
         await _in_thread(self._client.delete_topic, name)
 
-    async def grow_topic(self, name: str, partitions: int) -> None:
-        """Adds partitions until the topic has this many. Keys then go to other partitions than before."""
-        await _in_thread(self._client.grow_topic, name, partitions)
+    async def grow_topic(self, name: str, partitions: int, *, force: bool = False) -> None:
+        """Adds partitions until the topic has this many. Keys then go to other partitions than before.
+
+        That breaks their order, deduplication, conditional writes and tombstones. So if the topic may hold records
+        that depend on their key's partition, it raises FORCE_REQUIRED, unless `force` is true.
+        """
+        await _in_thread(self._client.grow_topic, name, partitions, force=force)
 
     async def topic_configs(self, name: str) -> dict[str, str]:
         """Returns all settings of a topic, also those that have their defaults."""
@@ -724,7 +739,7 @@ class Client:
         return await _in_thread(self._client.redrive_dead_letters, group, topic, include_unknown=include_unknown)
 
     async def reschedule_delayed(
-        self, topic: str, delay_id: str, *, delay: Duration | None = None, deliver_at: datetime | int | None = None
+        self, topic: str, delay_id: str, *, delay: timedelta | None = None, deliver_at: datetime | int | None = None
     ) -> Rescheduling:
         """Atomically moves the delayed records with this id to a new time, after this client's earlier sends."""
         return await _in_thread(self._client.reschedule_delayed, topic, delay_id, delay=delay, deliver_at=deliver_at)
@@ -745,7 +760,7 @@ class Client:
         """Returns a generated stub; see `thalweg.Client.stub`. Its calls block, so use `asyncio.to_thread`."""
         return self._client.stub(kind)
 
-    async def close(self, timeout: Duration | None = None) -> None:
+    async def close(self, timeout: Timeout | None = None) -> None:
         """Closes the consumers and workers, then the producers, then the connections. See `thalweg.Client.close`."""
         await _in_thread(self._client.close, timeout)
 

@@ -7,6 +7,8 @@ package connect
 
 import (
 	"context"
+	"errors"
+	"net"
 	"os"
 	"strings"
 
@@ -26,6 +28,13 @@ func To(endpoint string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	}
 	options = append(options, grpc.WithTransportCredentials(transport))
 	if file := os.Getenv("THALWEG_TOKEN_FILE"); file != "" {
+		host, _, _ := net.SplitHostPort(endpoint)
+		isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+		isAllowed := os.Getenv("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
+		if transport.Info().SecurityProtocol != "tls" && !isLoopback && !isAllowed {
+			return nil, errors.New("without TLS, everyone on the network could read the token; " +
+				"set THALWEG_TLS_CA_FILE, or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true")
+		}
 		options = append(options, grpc.WithPerRPCCredentials(tokenFile(file)))
 	}
 	return grpc.NewClient(endpoint, options...)
@@ -43,5 +52,5 @@ func (file tokenFile) GetRequestMetadata(context.Context, ...string) (map[string
 	return map[string]string{"authorization": "Bearer " + strings.TrimSpace(string(token))}, nil
 }
 
-// RequireTransportSecurity returns false to send the token also without TLS. Return true if your brokers use TLS.
+// RequireTransportSecurity returns false, because To has decided whether the token needs TLS.
 func (tokenFile) RequireTransportSecurity() bool { return false }

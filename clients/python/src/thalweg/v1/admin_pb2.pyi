@@ -286,16 +286,18 @@ class Partition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., leader_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., partition_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., isr: _Optional[_Iterable[int]] = ..., eligible_leader_replicas: _Optional[_Iterable[int]] = ..., adding_replicas: _Optional[_Iterable[int]] = ..., removing_replicas: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CreatePartitionsRequest(_message.Message):
-    __slots__ = ("topic", "total_partitions", "assignments", "validate_only")
+    __slots__ = ("topic", "total_partitions", "assignments", "validate_only", "force")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOTAL_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     total_partitions: int
     assignments: _containers.RepeatedCompositeFieldContainer[ReplicaAssignment]
     validate_only: bool
-    def __init__(self, topic: _Optional[str] = ..., total_partitions: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
+    force: bool
+    def __init__(self, topic: _Optional[str] = ..., total_partitions: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: bool = ..., force: bool = ...) -> None: ...
 
 class CreatePartitionsResponse(_message.Message):
     __slots__ = ("topic", "metadata_version", "warnings")

@@ -81,6 +81,7 @@ class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_CODE_INVALID_RECORD: _ClassVar[ErrorCode]
     ERROR_CODE_OFFSET_CONFLICT: _ClassVar[ErrorCode]
     ERROR_CODE_DELAY_LIMIT_REACHED: _ClassVar[ErrorCode]
+    ERROR_CODE_FORCE_REQUIRED: _ClassVar[ErrorCode]
 
 class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -182,6 +183,7 @@ ERROR_CODE_SCHEMA_IN_USE: ErrorCode
 ERROR_CODE_INVALID_RECORD: ErrorCode
 ERROR_CODE_OFFSET_CONFLICT: ErrorCode
 ERROR_CODE_DELAY_LIMIT_REACHED: ErrorCode
+ERROR_CODE_FORCE_REQUIRED: ErrorCode
 COMPRESSION_UNSPECIFIED: Compression
 COMPRESSION_NONE: Compression
 COMPRESSION_GZIP: Compression
@@ -222,6 +224,20 @@ class Error(_message.Message):
     end_offset: int
     may_fit_later: bool
     def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ..., end_offset: _Optional[int] = ..., may_fit_later: bool = ...) -> None: ...
+
+class FailedItems(_message.Message):
+    __slots__ = ("failures",)
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    failures: _containers.RepeatedCompositeFieldContainer[ItemFailure]
+    def __init__(self, failures: _Optional[_Iterable[_Union[ItemFailure, _Mapping]]] = ...) -> None: ...
+
+class ItemFailure(_message.Message):
+    __slots__ = ("error", "items")
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    error: Error
+    items: bytes
+    def __init__(self, error: _Optional[_Union[Error, _Mapping]] = ..., items: _Optional[bytes] = ...) -> None: ...
 
 class NotLeader(_message.Message):
     __slots__ = ("leader_id", "endpoint", "leader_epoch")

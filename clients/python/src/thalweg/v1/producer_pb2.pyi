@@ -186,16 +186,18 @@ class ProduceStreamOpened(_message.Message):
     def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: bool = ..., accepts_next_transaction: bool = ..., accepts_delays_and_conditions: bool = ..., accepts_message_ids: bool = ...) -> None: ...
 
 class ProduceStreamAck(_message.Message):
-    __slots__ = ("correlation_id", "response", "error", "next_transaction")
+    __slots__ = ("correlation_id", "response", "error", "next_transaction", "partial_response")
     CORRELATION_ID_FIELD_NUMBER: _ClassVar[int]
     RESPONSE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     NEXT_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_RESPONSE_FIELD_NUMBER: _ClassVar[int]
     correlation_id: int
     response: ProduceResponse
     error: _common_pb2.Error
     next_transaction: InitProducerResponse
-    def __init__(self, correlation_id: _Optional[int] = ..., response: _Optional[_Union[ProduceResponse, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., next_transaction: _Optional[_Union[InitProducerResponse, _Mapping]] = ...) -> None: ...
+    partial_response: ProduceResponse
+    def __init__(self, correlation_id: _Optional[int] = ..., response: _Optional[_Union[ProduceResponse, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., next_transaction: _Optional[_Union[InitProducerResponse, _Mapping]] = ..., partial_response: _Optional[_Union[ProduceResponse, _Mapping]] = ...) -> None: ...
 
 class InitProducerRequest(_message.Message):
     __slots__ = ("producer_id", "producer_epoch", "transactional_id", "transaction_timeout_ms")

@@ -24,6 +24,8 @@ import java.util.concurrent.Executor;
  * </ul>
  */
 final class Connect {
+  private static final String LOOPBACK = "(localhost|127\\.\\d+\\.\\d+\\.\\d+|\\[::1\\]):\\d+";
+
   static ManagedChannelBuilder<?> to(String endpoint) throws IOException {
     ChannelCredentials credentials = InsecureChannelCredentials.create();
     String caFile = System.getenv("THALWEG_TLS_CA_FILE");
@@ -32,6 +34,12 @@ final class Connect {
     }
     String tokenFile = System.getenv("THALWEG_TOKEN_FILE");
     if (tokenFile != null && !tokenFile.isEmpty()) {
+      boolean isAllowed = "true".equals(System.getenv("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS"));
+      if (credentials instanceof InsecureChannelCredentials && !isAllowed && !endpoint.matches(LOOPBACK)) {
+        throw new IOException(
+            "without TLS, everyone on the network could read the token; "
+                + "set THALWEG_TLS_CA_FILE, or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true");
+      }
       credentials = CompositeChannelCredentials.create(credentials, new SendToken(Path.of(tokenFile)));
     }
     return Grpc.newChannelBuilder(endpoint, credentials);

@@ -43,8 +43,8 @@ final class Produce {
                   .setKey(ByteString.copyFromUtf8("key-" + i % 100))
                   .setValue(ByteString.copyFromUtf8(prefix + "-" + i)));
         }
-        // Without fail_on_any_error, the status is OK if only some partitions refuse their records.
-        var request = ProduceRequest.newBuilder().setTopic(topic).setRecords(records).setFailOnAnyError(true).build();
+        // The call fails if any partition refuses its records.
+        var request = ProduceRequest.newBuilder().setTopic(topic).setRecords(records).build();
         // Answered when the records are on disk on every replica in sync. A retry after UNAVAILABLE or DEADLINE_EXCEEDED
         // can write them twice. The fields `partition` and `producer` prevent this: see "Retries without duplicates" in
         // docs/guides/clients.md.
@@ -53,10 +53,6 @@ final class Produce {
                 .withDeadlineAfter(30, TimeUnit.SECONDS)
                 .produce(request);
         for (ProduceResult result : answer.getResultsList()) {
-          if (result.hasError()) { // only from a broker below version 0.11
-            throw new IllegalStateException(
-                "partition " + result.getPartition() + " refused the records: " + result.getError().getMessage());
-          }
           used.add(result.getPartition());
         }
       }
