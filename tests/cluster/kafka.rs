@@ -41,7 +41,7 @@ pub async fn connect(api: &Api) -> Kafka {
     connect_at(&address(api).await).await
 }
 
-async fn connect_to(api: &Api, id: i32) -> Kafka {
+pub async fn connect_to(api: &Api, id: i32) -> Kafka {
     let broker = brokers(api).await.into_iter().find(|broker| broker.id == id).unwrap();
     connect_at(&broker.kafka_endpoints[0]).await
 }

@@ -107,6 +107,7 @@ fn drive(plan: &Plan) -> Outcome {
             }
             Phase::Faults if plan.profile == Profile::Replaced => {
                 cluster.replace_all(&mut dice);
+                run_state.message_ids.borrow_mut().may_undo_trims = true;
                 run_state.enter(Phase::Healed);
             }
             Phase::Faults if plan.profile == Profile::CatchUp && lasts < DRAIN_LIMIT => {
@@ -116,7 +117,11 @@ fn drive(plan: &Plan) -> Outcome {
                 nemesis.heal(&mut cluster);
                 run_state.enter(Phase::Healed);
             }
-            Phase::Faults => nemesis.turn(now, &mut cluster),
+            Phase::Faults => {
+                nemesis.turn(now, &mut cluster);
+                run_state.message_ids.borrow_mut().may_undo_trims |=
+                    nemesis.has_damaged_files() || plan.profile == Profile::Restores;
+            }
             Phase::Healed if lasts >= healed_for => run_state.enter(Phase::Finish),
             Phase::Finish if run_state.working.get() == 0 => run_state.enter(Phase::Drain),
             Phase::Finish if lasts > FINISH_LIMIT => {

@@ -33,8 +33,8 @@ pub struct LogConfig {
     /// `retention.bytes`: the oldest segments are deleted while the log is larger than this. `None`, the
     /// default: no limit.
     pub retention_bytes: Option<u64>,
-    /// Whether `retention.queues` is set. The log then deletes no record by itself, unless the object store
-    /// has it. The partition's leader moves the log's start when the queues allow it.
+    /// Whether queues may need expired records, as in every topic. The log then deletes no record by itself,
+    /// unless the object store has it: see [`LogManager::delete_expired`](crate::LogManager::delete_expired).
     pub waits_for_queues: bool,
     /// With `remote.storage.enable`: the limits of the records on this disk. They replace `retention_ms` and
     /// `retention_bytes`.
@@ -169,7 +169,7 @@ impl From<&TopicConfig> for LogConfig {
             index_interval_bytes: topic.index_interval_bytes,
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
-            waits_for_queues: !topic.retention_queues.is_empty(),
+            waits_for_queues: true,
             cleanup_delete: topic.cleanup_policy.delete,
             cleanup_compact: topic.cleanup_policy.compact,
             // The ratio lies between 0 and 1.
@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn the_defaults_are_those_of_a_topic() {
-        assert_eq!(LogConfig::from(&TopicConfig::default()), LogConfig::default());
+        let expected = LogConfig { waits_for_queues: true, ..LogConfig::default() };
+        assert_eq!(LogConfig::from(&TopicConfig::default()), expected);
     }
 
     #[test]

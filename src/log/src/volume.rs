@@ -250,12 +250,25 @@ impl Volume {
 
     /// Writes the first readable offsets. A log that is left out starts at 0.
     pub fn write_log_starts(&self) -> Result<(), StateFileError> {
-        self.write_above_zero(LOG_START_CHECKPOINT, Log::log_start_offset)
+        let mut written = self.checkpoints.lock();
+        let logs = self.logs();
+        let starts = Vec::from_iter(logs.iter().map(|log| (log, log.log_start_offset())));
+        let entries = starts
+            .iter()
+            .filter(|(_, start)| *start > Offset::ZERO)
+            .map(|(log, start)| PartitionOffset { partition: log.topic_partition().clone(), offset: *start });
+        self.write_entries(&mut written, LOG_START_CHECKPOINT, entries.collect())?;
+        for (log, start) in starts {
+            log.note_checkpointed_start(start);
+        }
+        Ok(())
     }
 
     /// Writes the high watermarks. That of a log that is left out is 0.
     pub fn write_high_watermarks(&self) -> Result<(), StateFileError> {
-        self.write_above_zero(HIGH_WATERMARK_CHECKPOINT, Log::stable_high_watermark)
+        self.write_some(HIGH_WATERMARK_CHECKPOINT, |log| {
+            Some(log.stable_high_watermark()).filter(|offset| *offset > Offset::ZERO)
+        })
     }
 
     /// The number of high watermarks that were last written.
@@ -298,14 +311,6 @@ impl Volume {
         written.insert(CLEANER_CHECKPOINT, Vec::new());
     }
 
-    fn write_above_zero(
-        &self,
-        name: &'static str,
-        offset: impl Fn(&Log) -> Offset,
-    ) -> Result<(), StateFileError> {
-        self.write_some(name, |log| Some(offset(log)).filter(|offset| *offset > Offset::ZERO))
-    }
-
     fn write_some(
         &self,
         name: &'static str,
@@ -315,7 +320,16 @@ impl Volume {
         let entry = |log: &Arc<Log>| {
             Some(PartitionOffset { partition: log.topic_partition().clone(), offset: offset(log)? })
         };
-        let entries: Vec<_> = self.logs().iter().filter_map(entry).collect();
+        self.write_entries(&mut written, name, self.logs().iter().filter_map(entry).collect())
+    }
+
+    /// Writes a checkpoint, unless it has these entries already.
+    fn write_entries(
+        &self,
+        written: &mut BTreeMap<&'static str, Vec<PartitionOffset>>,
+        name: &'static str,
+        entries: Vec<PartitionOffset>,
+    ) -> Result<(), StateFileError> {
         if written.get(name) != Some(&entries) {
             // After an error the file may have the old or the new content. It counts as unknown until a write
             // succeeds.

@@ -34,6 +34,7 @@ pub mod tier;
 pub mod topic_settings;
 pub mod trace;
 pub mod transaction;
+pub mod trim;
 pub mod upkeep;
 mod write_pace;
 

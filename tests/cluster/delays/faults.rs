@@ -235,7 +235,7 @@ fn a_record_is_delivered_that_is_larger_than_a_segment_by_then() {
     dev.cli(&["topic", "create", "t", "--partitions", "1", "--config", "max.message.bytes=3000000"])
         .run()
         .ok();
-    dev.cli(&["produce", "t", "--delay", "2s", "--max-request-size", "3000000"])
+    dev.cli(&["produce", "t", "--delay", "2s", "--max-request-size", "3MB"])
         .input("x".repeat(2_000_000) + "\nsmall\n")
         .run()
         .ok();

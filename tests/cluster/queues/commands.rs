@@ -143,37 +143,3 @@ fn settings_are_checked() {
         dev.cli(&["queue", "configure", "q", flag, value]).run().refused(&[words]);
     }
 }
-
-#[test]
-#[ignore = "slow"]
-fn a_large_dead_letter_is_compressed_and_only_then_shortened() {
-    // These digits do not become smaller than half of their size.
-    let digits = |seed: u64| {
-        String::from_iter(
-            (seed..seed + 400).map(|n| format!("{:016x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15))),
-        )
-    };
-    let repeated = "x".repeat(100_000);
-    let dev = start(&format!("small\n{repeated}\n{}\n", digits(1)));
-    dev.cli(&["produce", "t", "--key", &digits(1_000)]).input("large key\n").run().ok();
-    dev.cli(&["topic", "create", "failed", "--partitions", "1", "--config", "max.message.bytes=1500"])
-        .run()
-        .ok();
-    dev.cli(&["queue", "configure", "q", "--dead-letter-topic", "failed"]).run().ok();
-    dev.cli(&["queue", "work", "q", "t", "--until-end"]).args(["--", "sh", "-c", "exit 65"]).run().ok();
-    let letters =
-        dev.cli(&["consume", "failed", "--from-beginning", "-n", "4", "-o", "json"]).run().ok().text();
-    let letters = Vec::from_iter(letters.lines().map(|line| {
-        assert!(line.contains("thalweg-dead-letter-topic") && line.contains("exit status: 65"), "{line}");
-        let value = serde_json::from_str::<serde_json::Value>(line).unwrap()["value"].as_str().unwrap().len();
-        (value, line.contains("thalweg-dead-letter-omitted"), line.contains("key,value,headers"))
-    }));
-    assert_eq!(letters, [(5, false, false), (100_000, false, false), (0, true, false), (0, true, true)]);
-
-    dev.cli(&["topic", "alter", "failed", "--config", "compression.type=uncompressed"]).run().ok();
-    dev.cli(&["queue", "retry", "q", "--topic", "t:0", "--offset", "1"]).run().ok();
-    dev.cli(&["queue", "work", "q", "t", "--until-end"]).args(["--", "sh", "-c", "exit 65"]).run().ok();
-    let letters =
-        dev.cli(&["consume", "failed", "--from-beginning", "-n", "5", "-o", "json"]).run().ok().text();
-    assert!(letters.lines().last().unwrap().contains("thalweg-dead-letter-omitted"));
-}

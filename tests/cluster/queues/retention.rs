@@ -1,15 +1,16 @@
 //! Retention that waits for queues.
 
 use super::json_of;
-use crate::harness::{Dev, Store, eventually};
+use crate::harness::{Cluster, Dev, Setup, Store, eventually};
 use crate::tiered;
 use thalweg_proto::v1::OffsetSpec;
 
-/// Creates a topic with the jobs `a` and `b`. Each has a segment of its own, and expires at once.
-fn create(dev: &Dev, topic: &str, configs: &[&str]) {
+/// Creates a topic that a queue reads, with the jobs `a` and `b`. Each has a segment of its own, and expires at once.
+fn create(dev: &Dev, topic: &str, queue: &str, configs: &[&str]) {
     let configs = ["retention.ms=1", "segment.ms=1"].iter().chain(configs);
     let command = dev.cli(&["topic", "create", topic, "--partitions", "1"]);
     command.args(configs.flat_map(|config| ["--config", config])).run().ok();
+    dev.cli(&["queue", "configure", queue, "--topic", topic]).run().ok();
     for line in ["a\n", "b\n"] {
         dev.cli(&["produce", topic]).input(line).run().ok();
     }
@@ -32,11 +33,10 @@ fn expired_jobs_stay_on_the_disk_and_in_the_store_until_all_queues_are_done() {
     let store = Store::folder();
     let variables = store.variables().into_iter().map(|(name, value)| (&*name.leak(), value));
     let mut dev = Dev::start_with_variables(variables.collect());
-    let waits = "retention.queues=quick,late";
-    create(&dev, "local", &[waits, "remote.storage.enable=false"]);
-    create(&dev, "uploaded", &[waits, "remote.storage.enable=true"]);
-    create(&dev, "limited", &["retention.queues=idle", "retention.queues.max.bytes=1"]);
-    dev.cli(&["queue", "configure", "idle", "--topic", "limited"]).run().ok();
+    let waits = "retention.queues=late";
+    create(&dev, "local", "quick", &[waits, "remote.storage.enable=false"]);
+    create(&dev, "uploaded", "quick", &[waits, "remote.storage.enable=true"]);
+    create(&dev, "limited", "idle", &["retention.queues.max.bytes=1"]);
     dev.cli(&["queue", "work", "quick", "local", "uploaded", "--until-end"]).run().ok();
     await_offset(&dev, "uploaded", OffsetSpec::EarliestLocal, 2);
     dev.kill();
@@ -67,10 +67,10 @@ fn expired_jobs_stay_on_the_disk_and_in_the_store_until_all_queues_are_done() {
 
 #[test]
 #[ignore = "slow"]
-fn the_letter_of_a_held_job_is_not_shortened() {
+fn a_dead_letter_is_not_shortened() {
     let dev = Dev::start();
     let job = "x".repeat(5_000) + "\n";
-    dev.cli(&["topic", "create", "t", "--config", "retention.queues=q"]).run().ok();
+    dev.cli(&["topic", "create", "t"]).run().ok();
     let small = ["--config", "max.message.bytes=2000", "--config", "compression.type=uncompressed"];
     dev.cli(&["topic", "create", "failed"]).args(small).run().ok();
     dev.cli(&["produce", "t"]).input(job.clone()).run().ok();
@@ -81,4 +81,70 @@ fn the_letter_of_a_held_job_is_not_shortened() {
     });
     dev.cli(&["topic", "alter", "failed", "--delete-config", "max.message.bytes"]).run().ok();
     assert_eq!(dev.cli(&["consume", "failed", "--from-beginning", "-n", "1"]).run().ok().text(), job);
+}
+
+#[test]
+#[ignore = "slow"]
+fn jobs_stay_without_a_setting_also_after_a_restart_and_until_their_queue_is_deleted() {
+    let store = Store::folder();
+    let variables = store.variables().into_iter().map(|(name, value)| (&*name.leak(), value));
+    let mut dev = Dev::start_with_variables(variables.collect());
+    create(&dev, "local", "q", &["remote.storage.enable=false"]);
+    create(&dev, "uploaded", "q", &["remote.storage.enable=true"]);
+    create(&dev, "unread", "other", &[]);
+    dev.kill();
+    dev.restart();
+    dev.cli(&["queue", "delete", "other"]).run().ok();
+    await_offset(&dev, "unread", OffsetSpec::Earliest, 2);
+    await_offset(&dev, "uploaded", OffsetSpec::EarliestLocal, 2);
+
+    for topic in ["local", "uploaded"] {
+        assert_eq!(dev.cli(&["queue", "work", "q", topic, "-n", "2"]).run().ok().text(), "a\nb\n");
+        await_offset(&dev, topic, OffsetSpec::Earliest, 2);
+    }
+}
+
+fn await_start(cluster: &Cluster, topic: &str, wanted: i64) {
+    eventually(&format!("{topic} starts at {wanted}"), || {
+        (tiered::offset(cluster.endpoint(1), topic, 0, OffsetSpec::Earliest)? == wanted).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn retention_needs_no_coordinator_in_a_cluster_that_never_had_one() {
+    let cluster = Cluster::start_with(Setup { controllers: 1, brokers: 1, ..Setup::default() });
+    cluster.create_topic("t", 1, &["retention.ms=1"]);
+    cluster.cli(&["produce", "t"]).input("a\n").run().ok();
+    await_start(&cluster, "t", 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_replica_deletes_jobs_while_the_coordinator_is_down() {
+    let mut cluster = Cluster::start_with(Setup {
+        controllers: 1,
+        coordinators: 1,
+        controller_flags: vec!["--offsets-topic-partitions", "2", "--transactions-topic-partitions", "1"],
+        ..Setup::default()
+    });
+    for topic in ["jobs", "unread"] {
+        cluster.create_topic(topic, 1, &["retention.ms=1"]);
+    }
+    cluster.cli(&["queue", "configure", "q", "--topic", "jobs"]).run().ok();
+    let coordinator = cluster.coordinator_ids()[0];
+    cluster.coordinator(coordinator).kill();
+    for topic in ["jobs", "unread"] {
+        cluster.cli(&["produce", topic]).input("a\n").run().ok();
+    }
+    eventually("all brokers report that retention waits", || {
+        let health = cluster.cli(&["cluster", "health"]).run().text();
+        (health.matches("because queues may need them").count() == 3).then_some(())
+    });
+    cluster.coordinator(coordinator).start();
+    await_start(&cluster, "unread", 1);
+
+    let leader = cluster.describe("jobs")[0].leader;
+    cluster.broker(leader).stop();
+    assert_eq!(cluster.cli(&["queue", "work", "q", "jobs", "-n", "1"]).run().ok().text(), "a\n");
 }

@@ -76,6 +76,8 @@ pub enum Kind {
     TwoWinners,
     /// Two records have the same message id.
     StoredRepeat,
+    /// A leader has confirmed a lower log start than an earlier trim, so deleted records are back.
+    TrimUndone,
     /// After a restore, a committed offset or a finished job is ahead of the output that was written before it.
     /// Or a mirror has copied an offset before the records below it.
     OffsetAhead,
@@ -137,6 +139,7 @@ impl Kind {
             Kind::DeliveredAfterCancellation => "delivered-after-cancellation",
             Kind::TwoWinners => "two-winners",
             Kind::StoredRepeat => "stored-repeat",
+            Kind::TrimUndone => "trim-undone",
             Kind::OffsetAhead => "offset-ahead",
             Kind::CopyDiffers => "copy-differs",
             Kind::WriteAfterFence => "write-after-fence",

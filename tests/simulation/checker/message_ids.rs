@@ -2,6 +2,7 @@
 //!
 //! - At most one committed record has an id.
 //! - Each acknowledgement names the offset of that record.
+//! - The records of a confirmed trim do not return.
 
 use super::anomaly::{Anomaly, Kind};
 use super::history::{Partition, Value};
@@ -18,6 +19,10 @@ pub struct MessageIds {
     pub stored: Vec<(i64, Value)>,
     /// The offset after them.
     pub read_end: i64,
+    /// The log starts that trims have confirmed, in order.
+    pub confirmed_starts: Vec<i64>,
+    /// Whether files or metadata may have been lost, or replaced by older copies. Later starts are not recorded.
+    pub may_undo_trims: bool,
     /// Whether all records are read.
     pub is_drained: bool,
 }
@@ -26,6 +31,10 @@ impl MessageIds {
     /// Returns all anomalies.
     pub fn check(&self) -> Vec<Anomaly> {
         let mut found = Vec::new();
+        for starts in self.confirmed_starts.windows(2).filter(|starts| starts[1] < starts[0]) {
+            let detail = format!("the log start went back from {} to {}", starts[0], starts[1]);
+            found.push(Anomaly { kind: Kind::TrimUndone, partition: Partition(u32::MAX), detail });
+        }
         if !self.is_drained {
             return found;
         }
@@ -73,5 +82,11 @@ mod tests {
         assert_eq!(kinds(&[3], &[3, 4]), [Kind::StoredRepeat]);
         assert_eq!(kinds(&[3], &[]), [Kind::LostWrite]);
         assert_eq!(kinds(&[4], &[3]), [Kind::InconsistentOffsets]);
+    }
+
+    #[test]
+    fn a_confirmed_start_must_not_go_back() {
+        let ids = MessageIds { confirmed_starts: vec![3, 3, 8, 3], ..Default::default() };
+        assert_eq!(Vec::from_iter(ids.check().into_iter().map(|anomaly| anomaly.kind)), [Kind::TrimUndone]);
     }
 }

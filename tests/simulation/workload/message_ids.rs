@@ -53,16 +53,24 @@ async fn read_and_trim(run_state: Rc<RunState>, bootstrap: Vec<String>) {
     run_state.reached(Phase::Faults).await;
     while run_state.phase() < Phase::Finish {
         sleep(dice.time(PAUSE, 20 * PAUSE)).await;
+        // This deletes nothing, and shows whether the last trim has survived the faults since then.
+        trim(&run_state, &api, 0).await;
         if let Ok(end) = read_on(&run_state, &api).await {
-            drop(trim(&api, (end - dice.below(4) as i64).max(0)).await);
+            trim(&run_state, &api, (end - dice.below(4) as i64).max(0)).await;
         }
     }
 }
 
-async fn trim(api: &Api, before_offset: i64) -> Result<v1::DeleteRecordsResponse, ApiError> {
+/// Trims, and notes the log start if the trim is confirmed.
+async fn trim(run_state: &RunState, api: &Api, before_offset: i64) {
     let partition = v1::DeleteRecordsPartition { topic: ONCE.name.to_owned(), partition: 0, before_offset };
     let request = v1::DeleteRecordsRequest { partitions: vec![partition], ..Default::default() };
-    call!(api, admin.delete_records(request))
+    let Ok(answer) = call!(api, admin.delete_records(request)) else { return };
+    let mut noted = run_state.message_ids.borrow_mut();
+    if !noted.may_undo_trims {
+        let confirmed = answer.results.iter().filter(|result| result.error.is_none());
+        noted.confirmed_starts.extend(confirmed.map(|result| result.log_start_offset));
+    }
 }
 
 /// Notes the next committed records, and returns the offset after them.

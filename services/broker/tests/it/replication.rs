@@ -62,7 +62,7 @@ impl Follower {
     }
 
     async fn position(&self, slot: u32, log_end: i64) {
-        let position = internal::FollowerPosition { slot, log_end, flushed: log_end };
+        let position = internal::FollowerPosition { slot, log_end, flushed: log_end, stable_log_start: None };
         self.send(internal::ReplicateRequest { positions: vec![position], ..Default::default() }).await;
     }
 

@@ -16,7 +16,7 @@ use thalweg_partition::read::{
     Read, ReadLimits, by_time, manifest_unknown, read, rule_out_newer_leader, wait_until_settled,
 };
 use thalweg_partition::replicas::Partition;
-use thalweg_partition::{errors, retention};
+use thalweg_partition::{errors, retention, trim};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -32,6 +32,8 @@ const AT_ONCE: usize = 16;
 /// How long a request waits for other replicas if no controller confirms this broker. A coordinator
 /// waits twice as long for the whole answer.
 const REPLICAS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a trim waits for the followers to store it.
+const TRIM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves ListOffsets.
 pub async fn list_offsets(
@@ -199,7 +201,7 @@ async fn next_record(
     Ok((from < end).then_some(from))
 }
 
-/// Serves DeleteRecords. Returns once the new log start offset is durable.
+/// Serves DeleteRecords. Returns once the new log start offset is durable on all in-sync replicas.
 pub async fn delete_records(
     local: Arc<LocalBroker>,
     request: v1::DeleteRecordsRequest,
@@ -217,22 +219,43 @@ pub async fn delete_records(
     let force = request.force;
     let names = request.partitions.iter().map(|wanted| Some((wanted.topic.as_str(), wanted.partition)));
     let leaderships = check_leaderships(local, names.collect()).await;
-    let delete = |(wanted, leadership): (v1::DeleteRecordsPartition, Result<(), ApiError>)| async move {
-        let (log_start, error) = match delete(local, &wanted, force, leadership).await {
+    let deletions = request.partitions.iter().zip(leaderships);
+    let deletions =
+        Vec::from_iter(deletions.map(|(wanted, leadership)| delete(local, wanted, force, leadership)));
+    let deleted: Vec<_> = stream::iter(deletions).buffered(AT_ONCE).collect().await;
+
+    // The followers store the starts of all partitions at the same time.
+    let until = Instant::now() + TRIM_TIMEOUT;
+    let mut results = Vec::new();
+    for (wanted, trimmed) in request.partitions.into_iter().zip(deleted) {
+        let (log_start, error) = match async { trimmed?.confirm(until).await }.await {
             Ok(log_start) => (log_start, None),
             Err(error) if is_single => return Err(error),
             Err(error) => (Offset::NONE, Some(error.to_proto())),
         };
-        Ok(v1::DeleteRecordsResult {
+        results.push(v1::DeleteRecordsResult {
             topic: wanted.topic,
             partition: wanted.partition,
             log_start_offset: log_start.get(),
             error,
-        })
-    };
-    let partitions = request.partitions.into_iter().zip(leaderships);
-    let results = stream::iter(partitions).map(delete).buffered(AT_ONCE).try_collect().await?;
+        });
+    }
     Ok(v1::DeleteRecordsResponse { results })
+}
+
+/// A partition whose records this broker has deleted as the leader in `epoch`.
+struct Trimmed {
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    start: Offset,
+}
+
+impl Trimmed {
+    /// Waits for the followers, and returns the log start.
+    async fn confirm(self, until: Instant) -> Result<Offset, ApiError> {
+        trim::confirm(&self.partition, self.epoch, self.start, until).await?;
+        Ok(self.start)
+    }
 }
 
 async fn delete(
@@ -240,8 +263,9 @@ async fn delete(
     wanted: &v1::DeleteRecordsPartition,
     force: bool,
     leadership: Result<(), ApiError>,
-) -> Result<Offset, ApiError> {
+) -> Result<Trimmed, ApiError> {
     let partition = local.engine.led_here(&wanted.topic, wanted.partition)?;
+    let epoch = partition.role().leader_epoch;
     check_policy(local, &wanted.topic)?;
     if partition.role().settings.is_mirror {
         partition.role().settings.check_not_read_only()?;
@@ -271,7 +295,7 @@ async fn delete(
         thalweg_partition::transaction::check_trim(&partition, before)?;
     }
     retention::delete_before(&local.tier, &partition, before).await?;
-    Ok(partition.log_start())
+    Ok(Trimmed { start: partition.log_start(), partition, epoch })
 }
 
 /// Refuses to delete records of internal topics, and of topics without the `delete` cleanup policy, as Kafka

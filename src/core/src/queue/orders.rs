@@ -190,8 +190,16 @@ impl Progress {
         let copy = copy.map(|problem| format!("dead letters cannot be written: {problem}"));
         let scan =
             self.scan_problem.as_ref().map(|problem| format!("the partition cannot be read: {problem}"));
-        let full =
-            || format!("the partition has {TOO_MANY_RANGES}; it takes in no more until some are settled");
+        let or_dead = if counts.uncopied > 0 {
+            ", or its dead records are discarded or get a dead-letter topic"
+        } else {
+            ""
+        };
+        let full = || {
+            format!(
+                "the partition has {TOO_MANY_RANGES}; it takes in no more until some are settled{or_dead}"
+            )
+        };
         copy.or(scan).or_else(|| self.is_full.then(full))
     }
 }

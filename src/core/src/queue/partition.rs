@@ -106,8 +106,6 @@ pub(super) struct Partition {
     /// `None` until the start position is known.
     pub(super) cursor: Option<Cursor>,
     pub(super) progress: Progress,
-    /// Whether the topic's retention waits for this queue.
-    pub(super) is_held: bool,
     pages: Pages,
     /// The cursor in the log.
     stored_cursor: Option<Cursor>,
@@ -287,21 +285,16 @@ impl Partition {
         )
     }
 
-    /// Whether dead runs without a copy must not be forgotten. They then count like unsettled runs.
-    fn keeps_uncopied(&self, step: &Step<'_>) -> bool {
-        self.is_held || step.settings.dead_letter_topic.is_some()
-    }
-
     /// The number of dead runs that may be forgotten.
     pub(super) fn finished_dead_ranges(&self, step: &Step<'_>) -> usize {
-        let uncopied = if self.keeps_uncopied(step) { 0 } else { self.runs.dead(false).len() };
+        let uncopied = if step.settings.keeps_uncopied { 0 } else { self.runs.dead(false).len() };
         self.runs.dead(true).len() + uncopied
     }
 
     /// The number of the other runs. A long run counts once for each page, because it is loaded in such parts.
     pub(super) fn size(&self, step: &Step<'_>) -> usize {
         let Counts { ready, locked, paused, uncopied, .. } = self.runs.counts();
-        let records = ready + locked + paused + if self.keeps_uncopied(step) { uncopied } else { 0 };
+        let records = ready + locked + paused + if step.settings.keeps_uncopied { uncopied } else { 0 };
         (self.runs.len() - self.finished_dead_ranges(step)).max((records / PAGE_OFFSETS) as usize)
     }
 

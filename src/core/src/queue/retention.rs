@@ -2,6 +2,7 @@
 //! them (ADR 58).
 
 use super::partition::Partition;
+use super::settings::Settings;
 use super::state::Queue;
 use crate::{Offset, PartitionId, TopicId};
 
@@ -41,31 +42,23 @@ impl Hold {
 }
 
 impl Queue {
-    /// Says which topics' retention waits for this queue. The queue forgets none of their dead records
-    /// without a copy, because retention would then delete them.
-    pub fn set_held_topics(&mut self, is_held: impl Fn(TopicId) -> bool) {
-        for (at, partition) in &mut self.partitions {
-            partition.is_held = is_held(at.topic);
-        }
-    }
-
     /// The first offset that the queue still needs, for each partition that it has of a topic.
     pub fn needed_offsets(&self, topic: TopicId) -> impl Iterator<Item = (PartitionId, Offset)> {
         let of_topic = self.partitions.iter().filter(move |(at, _)| at.topic == topic);
-        of_topic.map(|(at, partition)| (at.partition, partition.needed_offset()))
+        of_topic.map(|(at, partition)| (at.partition, partition.needed_offset(&self.settings)))
     }
 }
 
 impl Partition {
     /// A dead record is needed until it has a copy, because it could not be retried otherwise.
-    fn needed_offset(&self) -> Offset {
+    fn needed_offset(&self, settings: &Settings) -> Offset {
         // Without a scan, the log may have been truncated, and have new records before the cursor.
         if !self.progress.has_last_scan_worked {
             return Offset::ZERO;
         }
         let Some(cursor) = self.cursor else { return Offset::ZERO };
         let live = self.runs.first_live().map(|(first, _)| first);
-        let uncopied = self.runs.dead(false).keys().next().copied();
+        let uncopied = self.runs.dead(false).keys().next().copied().filter(|_| settings.keeps_uncopied);
         Offset(live.into_iter().chain(uncopied).fold(cursor.next, i64::min))
     }
 }

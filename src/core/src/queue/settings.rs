@@ -77,6 +77,9 @@ pub struct Settings {
     pub session_timeout: Duration,
     /// The time between two heartbeats of Kafka's clients.
     pub heartbeat_interval: Duration,
+    /// Whether a dead record is kept until it has a copy, is retried or is discarded. Such records count like
+    /// unsettled ones. Only a share group without a dead-letter topic is done with them, as in Kafka.
+    pub keeps_uncopied: bool,
 }
 
 /// One setting.
@@ -301,6 +304,7 @@ impl Settings {
                 let _ = key.set(&mut settings, key.default);
             }
         }
+        settings.keeps_uncopied = !is_from_kafka || settings.dead_letter_topic.is_some();
         settings
     }
 

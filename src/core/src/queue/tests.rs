@@ -60,8 +60,16 @@ struct World {
 
 impl World {
     fn new(settings: &[(&str, &str)]) -> World {
-        let (mut queue, now) =
-            (Queue::new(false), Time { steady: Duration::ZERO, wall: Timestamp(1_000_000) });
+        World::with(Queue::new(false), settings)
+    }
+
+    /// With a queue that one of Kafka's clients has created.
+    fn of_share_group(settings: &[(&str, &str)]) -> World {
+        World::with(Queue::new(true), settings)
+    }
+
+    fn with(mut queue: Queue, settings: &[(&str, &str)]) -> World {
+        let now = Time { steady: Duration::ZERO, wall: Timestamp(1_000_000) };
         queue.start(0, now);
         queue.set_feature_level(JOB_CONTROL_LEVEL);
         let (records, stored, copies) = Default::default();
@@ -446,8 +454,8 @@ fn at_a_limit_the_queue_names_it_and_loses_nothing() {
 }
 
 #[test]
-fn a_full_shard_takes_no_dead_record_from_a_small_queue_and_does_not_stop_it() {
-    let mut world = World::new(&[(FIRST_PAUSE, "1h")]);
+fn a_full_shard_takes_no_dead_record_from_a_small_share_group_and_does_not_stop_it() {
+    let mut world = World::of_share_group(&[(FIRST_PAUSE, "1h")]);
     world.append(vec![None; 150]);
     let (lock, _) = world.lock(1, 150);
     assert!(world.settle(0..150, lock, Outcome::Reject("")));

@@ -4,7 +4,7 @@
 //! the batch was written and the response got lost.
 
 use crate::batches::batch_of;
-use crate::letter::{Origin, remove_instructions, without_value};
+use crate::letter::{Origin, remove_instructions};
 use crate::read::{Format, read};
 use crate::trace::copy_span;
 use crate::{Queues, check};
@@ -90,8 +90,7 @@ async fn copy(
     let records = if size(&letters[0]) > max_letter_bytes {
         // The leader would convert the batch to its topic's codec.
         let codec = settings.compression.unwrap_or(Compression::Zstd);
-        let origin = origin_of(&request, &source.partition, Offset(next_offset.get() - 1));
-        shrink(context, letters.remove(0), &origin, codec, settings.max_message_bytes)
+        compress(context, letters.remove(0), codec, settings.max_message_bytes)
     } else {
         NewRecords::Plain(letters)
     };
@@ -148,11 +147,11 @@ fn origin_of<'a>(
     Origin { queue: &request.group_id, source, offset: offset.get(), dead: &request.ranges[index] }
 }
 
-/// Compresses a letter that is too large for its topic. If that is not enough, omits parts of it.
-fn shrink(
+/// Compresses a letter that is too large for its topic. If that is not enough, the topic refuses it. It is never
+/// shortened, because retention would then delete the only complete record.
+fn compress(
     context: &BrokerContext,
     letter: v1::Record,
-    origin: &Origin<'_>,
     codec: Compression,
     max_message_bytes: usize,
 ) -> NewRecords {
@@ -162,23 +161,5 @@ fn shrink(
             return NewRecords::Batch(batch);
         }
     }
-    if is_held(context, origin) {
-        // The topic refuses this letter. A shorter one would let retention delete the only complete record.
-        return NewRecords::Plain(vec![letter]);
-    }
-    NewRecords::Plain(vec![omit_parts(letter, origin, max_message_bytes.saturating_sub(HEADER_LEN))])
-}
-
-/// Whether the retention of a record's topic waits for its queue.
-fn is_held(context: &BrokerContext, origin: &Origin<'_>) -> bool {
-    let image = context.metadata.image();
-    let Some(topic) = image.topic(&origin.source.topic) else { return false };
-    topic.config.retention_queues.iter().any(|queue| queue.as_str() == origin.queue)
-}
-
-/// Omits the value of a letter, as the client libraries do. If the letter still exceeds `max_bytes`, omits
-/// the record's key and headers too.
-fn omit_parts(letter: v1::Record, origin: &Origin<'_>, max_bytes: usize) -> v1::Record {
-    let shorter = [without_value(letter, "value"), origin.empty_letter()];
-    shorter.into_iter().find(|letter| size(letter) <= max_bytes).unwrap_or_else(|| origin.smallest_letter())
+    NewRecords::Plain(vec![letter])
 }

@@ -111,17 +111,11 @@ impl Origin<'_> {
         v1::Record { key, value, headers, ..Default::default() }
     }
 
-    /// A letter that has nothing of its record.
+    /// The letter for a record that is deleted.
     pub fn empty_letter(&self) -> v1::Record {
-        without_value(self.letter(v1::Record::default()), "key,value,headers")
-    }
-
-    /// The smallest letter. It also lacks Kafka's headers, and those that only a redrive needs.
-    pub fn smallest_letter(&self) -> v1::Record {
-        let mut letter = self.empty_letter();
-        letter
-            .headers
-            .retain(|one| !(is_kafkas(one) || is_named(one, "topic-id") || is_named(one, "checksum")));
+        let mut letter = self.letter(v1::Record::default());
+        letter.value = Some(Bytes::new());
+        letter.headers.push(header(DEAD_LETTER_HEADER, "omitted", "key,value,headers"));
         letter
     }
 
@@ -136,13 +130,6 @@ impl Origin<'_> {
             ("deliveries", "delivery.count", self.dead.delivery_count.to_string()),
         ]
     }
-}
-
-/// Empties the value of a letter, and says which parts it lacks.
-pub fn without_value(mut letter: v1::Record, omitted: &str) -> v1::Record {
-    letter.value = Some(Bytes::new());
-    letter.headers.push(header(DEAD_LETTER_HEADER, "omitted", omitted));
-    letter
 }
 
 /// Removes the headers for which `target` would delay the copy of a record, or drop it as a repeat.

@@ -60,6 +60,11 @@ impl DeletedIds {
             && !self.is_raise_due.swap(true, Ordering::AcqRel)
     }
 
+    /// The highest start that was asked for.
+    pub fn wanted_start(&self) -> Offset {
+        Offset(self.wanted_start.load(Ordering::Acquire))
+    }
+
     /// Withdraws that request, because other records will get its offsets.
     pub fn forget_wanted_start(&self) {
         self.wanted_start.store(0, Ordering::Release);
@@ -173,7 +178,7 @@ impl Log {
         let mut files = self.deleted_ids.files.lock();
         let _maintenance = self.maintenance.lock();
         self.deleted_ids.is_raise_due.swap(false, Ordering::AcqRel);
-        let start = Offset(self.deleted_ids.wanted_start.load(Ordering::Acquire));
+        let start = self.deleted_ids.wanted_start();
         if self.check_writable().is_ok() {
             self.save_ids(&mut files, start);
             let _appender = self.appender.lock();

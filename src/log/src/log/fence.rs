@@ -71,6 +71,8 @@ impl Fenced {
 pub struct LogPosition {
     /// The first offset.
     pub log_start: Offset,
+    /// The first offset after a crash.
+    pub stable_log_start: Offset,
     /// The offset of the next record.
     pub log_end: Offset,
     /// The leader epoch of the last record. `None` if the log is empty.
@@ -156,6 +158,7 @@ impl Log {
         let whole = self.first_damaged().unwrap_or(log_end);
         LogPosition {
             log_start,
+            stable_log_start: self.stable_log_start(),
             log_end,
             last_epoch: self.last_epoch(&appender),
             flushed: self.flushed_offset().min(log_end).min(whole),
@@ -163,8 +166,8 @@ impl Log {
     }
 
     /// Raises the log's start to the leader's log start, but not above the high watermark. Records below it
-    /// are no longer readable. The next retention deletes their files. A crash before that may restore the
-    /// old start.
+    /// are no longer readable. The next retention deletes their files. A crash may restore the old start,
+    /// until [`Log::flush_log_start`] is called.
     ///
     /// Returns true if message ids must be saved first. Call [`Log::finish_raising_log_start`] then.
     pub fn raise_log_start(&self, to: Offset) -> bool {

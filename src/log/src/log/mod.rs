@@ -106,6 +106,8 @@ pub struct Log {
     /// that the first one is still writing.
     flushing: Mutex<SyncPosition>,
     log_start: AtomicI64,
+    /// The start in the directory's checkpoint, as far as it is known.
+    checkpointed_start: AtomicI64,
     log_end: AtomicI64,
     flushed: AtomicI64,
     /// Records below this offset are stable in the segment files, without the journal.

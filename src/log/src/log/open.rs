@@ -286,6 +286,7 @@ fn assemble(
         detached: Mutex::default(),
         flushing: Mutex::default(),
         log_start: AtomicI64::new(log_start.get()),
+        checkpointed_start: AtomicI64::new(0),
         log_end: AtomicI64::new(end.get()),
         flushed: AtomicI64::new(end.get()),
         segments_flushed: AtomicI64::new(end.get()),

@@ -54,11 +54,44 @@ impl Log {
         Ok(self.log_start_offset())
     }
 
+    /// The start that the log keeps after a crash. It may be lower than [`Log::log_start_offset`].
+    pub fn stable_log_start(&self) -> Offset {
+        Offset(self.checkpointed_start.load(Ordering::Acquire)).min(self.log_start_offset())
+    }
+
+    /// Notes that the directory's checkpoint has this start.
+    pub(crate) fn note_checkpointed_start(&self, start: Offset) {
+        self.checkpointed_start.store(start.get(), Ordering::Release);
+    }
+
+    /// Makes the start stable that [`Log::raise_log_start`] was asked for. Blocks for file I/O. One write covers all
+    /// logs of the directory.
+    pub fn flush_log_start(&self) -> Result<(), StorageError> {
+        if self.deleted_ids.wanted_start() > self.log_start_offset() {
+            self.finish_raising_log_start();
+        }
+        let start = {
+            let appender = self.appender.lock();
+            self.check_writable()?;
+            let start = self.log_start_offset();
+            self.sync_rolls_up_to(&appender, start)?;
+            start
+        };
+        if self.stable_log_start() < start {
+            self.volume.write_log_starts()?;
+        }
+        Ok(())
+    }
+
     /// Closes the active segment if it is too old. Removes the closed segments that exceed `retention.ms` or
     /// `retention.bytes`, but never records above the high watermark. Returns the number of removed segments.
     /// Files that could not be deleted are tried again by the next call.
     pub fn apply_retention(&self, now: impl Into<Moment>) -> Result<usize, ReadError> {
-        let moment = now.into();
+        self.apply_retention_below(Offset::ZERO, now.into())
+    }
+
+    /// Like [`Log::apply_retention`], when it is known that no queue needs the records below `needed`.
+    pub(crate) fn apply_retention_below(&self, needed: Offset, moment: Moment) -> Result<usize, ReadError> {
         let now = moment.steady;
         let mut id_files = self.deleted_ids.files.lock();
         let _maintenance = self.maintenance.lock();
@@ -72,7 +105,7 @@ impl Log {
         }
         let limits = config.local_retention.unwrap_or(config.total_retention());
         self.remove_expired_ids(&mut id_files, now);
-        let saved_end = self.save_ids_beyond_retention(&mut id_files, limits, moment)?;
+        let saved_end = self.save_ids_beyond_retention(&mut id_files, limits, needed, moment)?;
         let flushing = self.flushing.lock();
         let (count, unsynced) = {
             let mut appender = self.appender.lock();
@@ -86,7 +119,8 @@ impl Log {
             if appender.active.size() > 0 && self.is_idle(&appender, &config, now) {
                 self.try_roll(&mut appender, &config);
             }
-            let mut count = self.beyond_retention(limits, self.kept_from(&config).min(saved_end), moment)?;
+            let kept_from = self.kept_from(&config, needed).min(saved_end);
+            let mut count = self.beyond_retention(limits, kept_from, moment)?;
             // If all segments are expired, the active one must be closed first. If the disk has no space for
             // a new segment, at least the others are removed.
             if count == self.segment_count() && !self.try_roll(&mut appender, &config) {
@@ -113,6 +147,7 @@ impl Log {
         &self,
         files: &mut IdFiles,
         limits: RetentionLimits,
+        needed: Offset,
         now: Moment,
     ) -> Result<Offset, ReadError> {
         let appender = self.appender.lock();
@@ -120,7 +155,7 @@ impl Log {
         if !self.may_have_unsaved_ids() || self.check_writable().is_err() {
             return Ok(log_end);
         }
-        let count = self.beyond_retention(limits, self.kept_from(&self.config()), now)?;
+        let count = self.beyond_retention(limits, self.kept_from(&self.config(), needed), now)?;
         let end = self.segments().get(count).map_or(log_end, |kept| kept.base());
         drop(appender);
         self.save_ids(files, end);

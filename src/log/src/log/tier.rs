@@ -40,11 +40,11 @@ impl Log {
         self.tier.end.store(end.get(), Ordering::Release);
     }
 
-    /// Retention deletes no record from this offset on.
-    pub(super) fn kept_from(&self, config: &LogConfig) -> Offset {
+    /// Retention deletes no record from this offset on. No queue needs those below `needed`.
+    pub(super) fn kept_from(&self, config: &LogConfig, needed: Offset) -> Offset {
         match config.local_retention.is_some() || self.tier.has_older_records.load(Ordering::Acquire) {
             true => Offset(self.tier.end.load(Ordering::Acquire)).max(self.log_start_offset()),
-            false if config.waits_for_queues => self.log_start_offset(),
+            false if config.waits_for_queues => needed.max(self.log_start_offset()),
             false => Offset(i64::MAX),
         }
     }
@@ -64,12 +64,6 @@ impl Log {
             bytes: segments[index].size(),
         });
         Ok(expired.collect())
-    }
-
-    /// The offset below which all segments exceed the limits of the whole partition, uploaded or not.
-    pub fn expired_end(&self, limits: RetentionLimits, now: Moment) -> Result<Offset, ReadError> {
-        let first = self.segments()[0].base();
-        Ok(self.expired_segments(limits, now)?.last().map_or(first, |segment| segment.end))
     }
 
     /// The records that can be uploaded from `from` on, if any.

@@ -5,7 +5,7 @@ use crate::log::Log;
 use crate::parallel::for_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Moment, Timestamp};
+use thalweg_core::{Moment, Offset, Timestamp};
 
 /// Limits how many lines of high watermarks are written per millisecond, on average. With more than 20,000
 /// logs that have records, the interval between two checkpoints is therefore longer than the default.
@@ -67,6 +67,23 @@ impl LogManager {
         };
         // Each error is logged, and the next call tries again.
         let _ = for_all(&logs, self.threads(), persist);
+    }
+
+    /// Applies retention to logs that wait for queues. Each log comes with the first offset that it must keep for
+    /// them. Blocks for file I/O. Errors are logged.
+    pub fn delete_expired(&self, logs: &[(Arc<Log>, Offset)], now: Moment) {
+        let is_running = || !self.closed.load(Ordering::Acquire) && !self.interrupted.load(Ordering::Acquire);
+        for (log, needed) in logs.iter().take_while(|_| is_running()) {
+            if let Err(err) = log.apply_retention_below(*needed, now) {
+                tracing::warn!(partition = %log.topic_partition(), error = %err, "retention failed");
+            }
+        }
+        // Only now, so that one write covers all logs, and a full disk has space for it.
+        for (log, _) in logs.iter().take_while(|_| is_running()) {
+            if let Err(err) = log.flush_log_start() {
+                tracing::warn!(partition = %log.topic_partition(), error = %err, "cannot write the log start yet");
+            }
+        }
     }
 
     /// Does all periodic work that is due: `flush.ms`, retention, rolls by time, checkpoints, deletion of

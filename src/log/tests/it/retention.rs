@@ -403,7 +403,7 @@ fn a_lost_segment_stays_as_long_as_the_next_one_and_can_be_copied_again() {
 }
 
 #[test]
-fn a_log_that_waits_for_queues_deletes_only_what_its_leader_has_given_up() {
+fn a_log_that_waits_for_queues_deletes_only_what_they_do_not_need() {
     let mut broker = Broker::new(LogConfig { waits_for_queues: true, retention_bytes: Some(1), ..week() });
     broker.import(NOW, NOW.into());
     let now = later(2 * WEEK);
@@ -416,9 +416,26 @@ fn a_log_that_waits_for_queues_deletes_only_what_its_leader_has_given_up() {
     assert_eq!(expired.last().unwrap().end, log.log_end_offset());
     assert_eq!(expired.iter().map(|segment| segment.bytes).sum::<u64>(), log.size_bytes());
 
-    log.raise_log_start(expired[0].end);
-    assert_eq!(log.apply_retention(now).unwrap(), 1);
+    broker.manager().delete_expired(&[(Arc::clone(log), expired[0].end)], now.into());
+    assert_eq!((log.log_start_offset(), log.stable_log_start()), (expired[0].end, expired[0].end));
+    assert_eq!(log.apply_retention(now).unwrap(), 0, "an answer of the queues is used once");
     log.raise_log_start(log.log_end_offset());
     log.apply_retention(now).unwrap();
     assert_eq!(log.size_bytes(), 0);
+}
+
+#[test]
+fn the_flushed_start_of_a_follower_survives_a_crash() {
+    let mut broker = Broker::new(week());
+    broker.import(NOW, NOW.into());
+    for is_flushed in [false, true] {
+        broker.log().raise_log_start(Offset(7));
+        if is_flushed {
+            broker.log().flush_log_start().unwrap();
+        }
+        let reported = broker.log().position().stable_log_start;
+        assert_eq!(reported, Offset(if is_flushed { 7 } else { 0 }));
+        broker.kill_and_start(NOW);
+        assert_eq!(broker.log().log_start_offset(), reported);
+    }
 }

@@ -27,7 +27,8 @@ pub fn open_logs(
         ..config
     };
     let logs = LogManager::open(storage, config, now, &|partition| {
-        image.topic(partition.topic.as_str()).map_or_else(LogConfig::default, |topic| log_config(topic))
+        let of_unknown_topic = || LogConfig { waits_for_queues: true, ..LogConfig::default() };
+        image.topic(partition.topic.as_str()).map_or_else(of_unknown_topic, |topic| log_config(topic))
     })?;
     Ok((Arc::new(logs), known))
 }

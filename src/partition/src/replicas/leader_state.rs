@@ -68,6 +68,8 @@ pub struct LeaderState {
     write_caching: bool,
     followers: Vec<Follower>,
     proposal: Option<Proposal>,
+    /// A follower joins the ISR only if no crash can bring back its records below this offset.
+    required_start: Offset,
 }
 
 #[derive(Debug)]
@@ -98,6 +100,19 @@ pub enum Outcome {
     Unknown,
 }
 
+/// How far the replicas have stored a new log start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TrimProgress {
+    /// Every replica that can be elected has stored it.
+    Durable,
+    /// This follower has not stored it yet.
+    WaitsFor(BrokerId),
+    /// This follower has a version that does not report its log start.
+    NotReportedBy(BrokerId),
+    /// The ISR is smaller than `min.insync.replicas`, so a replica outside of it can be elected (KIP-966).
+    TooFewInSync,
+}
+
 // === impl LeaderState ===
 
 impl LeaderState {
@@ -119,6 +134,7 @@ impl LeaderState {
             write_caching: metadata.write_caching,
             followers: Vec::new(),
             proposal: None,
+            required_start: Offset::ZERO,
         };
         state.apply_metadata(metadata, now);
         state
@@ -208,6 +224,45 @@ impl LeaderState {
         }
         follower.advance_to(limit_to_leader_end(at, leader_end), leader_end, write_caching, now);
         Ok(())
+    }
+
+    /// Takes the first offset that a follower's log has after a crash.
+    pub fn set_stable_log_start(&mut self, who: BrokerRef, start: Option<Offset>) -> Result<(), Stale> {
+        self.follower(who)?.stable_log_start = start;
+        Ok(())
+    }
+
+    /// Keeps followers out of the ISR until they have stored this log start.
+    pub fn require_start(&mut self, start: Offset) {
+        self.required_start = self.required_start.max(start);
+    }
+
+    /// Requires no start above `start`, because the leader itself has the records from there on.
+    pub fn limit_required_start(&mut self, start: Offset) {
+        self.required_start = self.required_start.min(start);
+    }
+
+    /// How far the members of the maximal ISR have stored this log start.
+    pub fn trim_progress(&self, start: Offset) -> TrimProgress {
+        if !may_commit(self.isr.len(), self.min_isr) {
+            return TrimProgress::TooFewInSync;
+        }
+        let mut members = self.followers.iter().filter(|follower| self.is_in_maximal_isr(follower));
+        match members.find(|follower| follower.stable_log_start.unwrap_or(Offset::ZERO) < start) {
+            None => TrimProgress::Durable,
+            Some(Follower { id, progress: Some(_), stable_log_start: None, .. }) => {
+                TrimProgress::NotReportedBy(*id)
+            }
+            Some(follower) => TrimProgress::WaitsFor(follower.id),
+        }
+    }
+
+    /// Whether a follower must stay out of the ISR, because trimmed records could return if it led.
+    fn lacks_trim(&self, follower: &Follower, high_watermark: Offset) -> bool {
+        // A follower may need the current high watermark to pass a transaction with message ids. It must not wait
+        // for one that only its own joining can bring.
+        let is_stuck = high_watermark < self.epoch_start && !may_commit(self.isr.len(), self.min_isr);
+        !is_stuck && follower.stable_log_start.is_some_and(|start| start < self.required_start)
     }
 
     /// A follower takes no records until it follows again. It should leave the ISR, so that no write waits
@@ -334,7 +389,7 @@ impl LeaderState {
                 false
             } else if self.isr.contains(&follower.id) {
                 !follower.lags(self.write_caching, leader_end, max_lag, now)
-            } else if follower.epoch != Some(epoch) {
+            } else if follower.epoch != Some(epoch) || self.lacks_trim(&follower, high_watermark) {
                 false
             } else {
                 let holds = follower.has_all_committed(self.write_caching, high_watermark, self.epoch_start)

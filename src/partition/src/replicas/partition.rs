@@ -15,7 +15,7 @@ use super::role::{IsrProposal, Role};
 use super::traffic::Traffic;
 use super::waiter::{Slot, Slots, Waiter};
 use crate::message_ids::LoadState;
-use crate::replicas::leader_state::{LeaderState, Outcome, Stale};
+use crate::replicas::leader_state::{LeaderState, Outcome, Stale, TrimProgress};
 use crate::tier::ReplicaTier;
 use crate::trace::{FollowerSpans, TracedBatch, Traces, Tracing};
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
@@ -240,7 +240,9 @@ impl Partition {
                 state => {
                     self.traces.end_leadership();
                     let start = self.log.log_end_offset();
-                    *state = Some(LeaderState::new(self.me, &role.leader_metadata(), start, now));
+                    let state = state.insert(LeaderState::new(self.me, &role.leader_metadata(), start, now));
+                    // An earlier leader may have confirmed a trim up to here.
+                    state.require_start(self.log.log_start_offset());
                     self.epoch_start.store(start.get(), Ordering::Release);
                     self.isr_flushed.store(0, Ordering::Release);
                     self.resigned_for_uncommitted.store(false, Ordering::Release);
@@ -434,6 +436,28 @@ impl Partition {
         self.update_follower(who, leader_epoch, |state, end, now| state.position(who, at, end, now))
     }
 
+    /// A follower has reported the first offset that its log has after a crash. Call this before
+    /// [`follow`](Partition::follow) or [`position`](Partition::position), which say whether the message counts.
+    pub fn follower_stored_start(&self, who: BrokerRef, leader_epoch: LeaderEpoch, start: Option<Offset>) {
+        let mut leader = self.leader.lock();
+        let Some(state) = leader.as_mut().filter(|state| state.leader_epoch() == leader_epoch) else {
+            return;
+        };
+        if state.set_stable_log_start(who, start).is_ok() {
+            self.waiters.mark_all();
+        }
+    }
+
+    /// How far the followers have stored this log start. From now on, none joins the ISR without it. `None` if this
+    /// broker does not lead in `leader_epoch`.
+    pub(crate) fn trim_progress(&self, leader_epoch: LeaderEpoch, start: Offset) -> Option<TrimProgress> {
+        let mut leader = self.leader.lock();
+        let state =
+            leader.as_mut().filter(|state| state.leader_epoch() == leader_epoch && !self.is_retired())?;
+        state.require_start(start);
+        Some(state.trim_progress(start))
+    }
+
     /// A follower takes no records until it follows again. `None` if the message does not count, as for
     /// [`follow`](Partition::follow).
     pub fn follower_paused(&self, who: BrokerRef, leader_epoch: LeaderEpoch, why: &str) -> Option<()> {
@@ -484,6 +508,8 @@ impl Partition {
         let mut leader = self.leader.lock();
         let state = leader.as_mut().filter(|_| !self.is_retired())?;
         let (high_watermark, end) = (self.log.high_watermark(), self.log.log_end_offset());
+        // The local log of a tiered partition starts later than the partition.
+        state.limit_required_start(self.log_start());
         let isr = state.propose(own_epoch, high_watermark, end, max_lag, Instant::now(), epoch_of)?;
         Some(IsrProposal {
             leader_epoch: state.leader_epoch(),

@@ -4,18 +4,16 @@
 use super::BrokerTier;
 use super::repair::LostSegment;
 use super::sweep::Sweeps;
-use super::task::{StepError, TierContext, raise_start};
+use super::task::{StepError, TierContext};
 use super::work::{OF_LEADER, REPAIRING};
 use crate::replicas::Partition;
-use crate::retention::{expired_end_in_store, starting_at};
 use crate::topic_settings::TierMode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{LeaderEpoch, Offset, Retriable};
-use thalweg_runtime::blocking;
-use thalweg_tier::{Manifest, TierError};
+use thalweg_tier::Manifest;
 
 /// The leader of a partition in one epoch.
 pub(super) struct Leader<'a> {
@@ -86,7 +84,7 @@ impl<'a> Leader<'a> {
         self.upload(&manifest).await
     }
 
-    /// Returns a committed manifest that has no expired records, and reaches to the records on the disk.
+    /// Returns a committed manifest that has no deleted records, and reaches to the records on the disk.
     pub async fn prepare(&mut self) -> Result<Arc<Manifest>, StepError> {
         let mut manifest = self.current_manifest().await?;
         let mode = self.partition.role().settings.tier_mode;
@@ -94,31 +92,10 @@ impl<'a> Leader<'a> {
             let start = self.partition.log().log_start_offset().max(self.state().start);
             manifest = self.commit(Manifest::new(manifest.folder().clone(), start), None).await?;
         }
-        if self.partition.uses_tier() {
-            self.expire(&manifest).await?;
-        }
         if manifest.start() < self.state().start {
             manifest = self.commit(Manifest::clone(&manifest), None).await?;
         }
         self.close_gap(manifest).await
-    }
-
-    /// Commits a new start if the oldest records exceed `retention.ms` or `retention.bytes`.
-    async fn expire(&self, manifest: &Arc<Manifest>) -> Result<(), StepError> {
-        let log = Arc::clone(self.partition.log());
-        let config = log.config();
-        if config.waits_for_queues {
-            return Ok(());
-        }
-        let limits = config.total_retention();
-        let now = self.context.engine.clock.latest();
-        let manifest = starting_at(manifest, self.state().start);
-        let mut start = expired_end_in_store(&log, &manifest, limits, now);
-        if start >= manifest.end() && log.size_bytes() > 0 {
-            let on_disk = blocking::run(move || log.expired_end(limits, now)).await?;
-            start = start.max(on_disk.map_err(TierError::from)?);
-        }
-        Ok(raise_start(self.context, self.partition, start).await?)
     }
 
     /// Stores a manifest and commits it. `last_epoch` replaces what it says about its last record.

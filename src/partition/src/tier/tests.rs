@@ -9,6 +9,7 @@ use crate::Engine;
 use crate::connections::Connections;
 use crate::read::{Read, ReadLimits, read};
 use crate::replicas::{Partition, ReplicaManager, Role};
+use crate::retention;
 use crate::topic_settings::{TierMode, TopicSettings};
 use crate::trace::Tracing;
 use futures_util::FutureExt;
@@ -283,10 +284,17 @@ async fn size_retention_counts_a_record_once_if_it_is_both_local_and_tiered() {
     let fixture = Fixture::with_retention_bytes(Some(2_500));
     fixture.append(3);
     fixture.step().await;
-    fixture.step().await;
     assert_eq!(fixture.tiered(), 0..2);
+    let expired_ends = || {
+        let expired = retention::expired_segments(&fixture.partition, NOW.into()).unwrap();
+        Vec::from_iter(expired.iter().map(|segment| segment.end))
+    };
+    assert_eq!(expired_ends(), []);
 
     fixture.append(1);
+    assert_eq!(expired_ends(), [Offset(1)]);
+    let deletions = vec![(Arc::clone(&fixture.partition), Offset(1))];
+    retention::delete_expired(&fixture.context, deletions).await.unwrap();
     fixture.step().await;
     assert_eq!(fixture.tiered(), 1..3);
 }

@@ -55,7 +55,7 @@ impl Shard {
         Ok(names)
     }
 
-    /// Tells a leader which records retention must keep. The reply must wait until the state is durable.
+    /// Tells a broker which records retention must keep. The reply must wait until the state is durable.
     pub(super) fn needed_offsets(&self, topic_id: &[u8], cx: &Context<'_>) -> Result<QueueReply, Refusal> {
         let Ok(topic_id) = topic_id.try_into().map(TopicId) else {
             return Err(Refusal::new(ErrorCode::InvalidRequest, "a topic's id has 16 bytes"));

@@ -273,7 +273,6 @@ impl Shard {
             let room = self.queues.partition_room();
             self.with_queue(&mut Context { id: &id, topics, now, out }, |entry, time| {
                 entry.queue.follow_topics(topics, room, time);
-                note_held_topics(&id, &mut entry.queue, topics);
                 entry.waiters.values_mut().for_each(|waiter| waiter.follow_topics(topics));
             });
         }
@@ -290,8 +289,8 @@ impl Shard {
         }
     }
 
-    /// The regular check of a queue. The state of a missing topic is kept as long as a group's offsets, because the
-    /// topic may be restored. Without a restore of the controllers, it was deleted, and its state stays
+    /// The regular check of a queue. The state of a missing topic is kept while the shard has room, because the
+    /// topic may be restored. Without a restore of the controllers, it was deleted, and its state stays only
     /// during the grace period.
     pub(super) fn check_queue(&mut self, id: &GroupId, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let (room, config) = (self.queues.partition_room(), &self.config);
@@ -299,12 +298,13 @@ impl Shard {
             if topics.image().was_recovered() { config.offsets_retention } else { config.image_settles * 6 };
         let Sizes { partitions, ranges, .. } = self.queues.sizes;
         let has_room = can_keep_deleted(partitions, MAX_PARTITIONS) && can_keep_deleted(ranges, MAX_RANGES);
-        let is_kept = |topic: TopicId| has_room && topics.image().deleted_topic(topic).is_some();
+        let may_return =
+            |topic| topics.image().was_recovered() || topics.image().deleted_topic(topic).is_some();
+        let is_kept = |topic: TopicId| has_room && may_return(topic);
         let checks = self.with_queue(&mut Context { id, topics, now, out }, |entry, time| {
             entry.check_at = None;
             entry.workers.expire(now.mono);
             entry.queue.follow_topics(topics, room, time);
-            note_held_topics(id, &mut entry.queue, topics);
             entry.queue.check_logs();
             entry.limit_letters(id, partitions);
             // If scanned markers are deleted, the next owner must not take them for expired records.
@@ -374,9 +374,6 @@ impl Shard {
         let (room, time) = (self.queues.partition_room(), self.queues.clock.time(cx.now));
         let entry = self.queues.all.get_mut(cx.id).ok_or_else(|| unknown_queue(cx.id))?;
         let has_new_topics = entry.queue.subscribe(names.iter(), cx.topics, room, time);
-        if matches!(has_new_topics, Ok(true)) {
-            note_held_topics(cx.id, &mut entry.queue, cx.topics);
-        }
         if is_new && has_new_topics.is_err() {
             self.queues.all.remove(cx.id);
         }
@@ -459,14 +456,6 @@ impl Shard {
     ) -> Result<QueueReply, Refusal> {
         self.with_queue(cx, step).unwrap_or_else(|| Err(unknown_queue(cx.id)))
     }
-}
-
-/// Tells a queue which topics name it in `retention.queues`.
-fn note_held_topics(id: &GroupId, queue: &mut Queue, topics: &dyn ImageTopics) {
-    let image = topics.image();
-    queue.set_held_topics(|topic| {
-        image.topic_by_id(topic).is_some_and(|topic| topic.config.retention_queues.contains(id))
-    });
 }
 
 fn unknown_queue(id: &GroupId) -> Refusal {

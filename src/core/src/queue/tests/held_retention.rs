@@ -43,6 +43,15 @@ fn a_record_is_needed_until_it_is_accepted_or_copied() {
 }
 
 #[test]
+fn a_share_group_without_a_dead_letter_topic_is_done_with_a_rejected_record() {
+    let mut world = World::of_share_group(&[]);
+    world.append([None; 2]);
+    let (lock, _) = world.lock(1, 1);
+    world.settle(0..1, lock, Outcome::Reject(""));
+    assert_eq!(needed(&world), 1);
+}
+
+#[test]
 fn all_records_are_needed_while_the_log_cannot_be_scanned() {
     let mut world = World::new(&[]);
     world.append([None]);
@@ -65,9 +74,8 @@ fn new_partitions_of_an_ordered_queue_are_reported_once() {
 }
 
 #[test]
-fn held_dead_records_are_never_forgotten_and_count_as_expired_if_they_are_deleted() {
+fn dead_records_without_a_copy_are_never_forgotten_and_count_as_expired_if_they_are_deleted() {
     let mut world = World::new(&[]);
-    world.queue.set_held_topics(|_| true);
     // A full shard keeps only 100 other dead ranges.
     world.append(vec![None; 150]);
     world.is_shard_full = true;

@@ -6,12 +6,16 @@ use thalweg_cluster_logs::Logs;
 use thalweg_cluster_logs::decode::{RecordSelection, decode};
 use thalweg_cluster_logs::logs::{PartitionRef, ReadRequest};
 use thalweg_cluster_logs::testing::records;
-use thalweg_core::{Offset, PartitionId};
+use thalweg_core::{ErrorCode, Offset, PartitionId};
 use thalweg_proto::internal::v1::CopyDeadLettersRequest;
-use thalweg_proto::v1;
+use thalweg_proto::{ApiError, v1};
 
 /// Copies records of partition 1. Returns the offset at which the next call continues.
 async fn copy(fixture: &Fixture, offsets: RangeInclusive<i64>, topic: &str) -> i64 {
+    try_copy(fixture, offsets, topic).await.unwrap()
+}
+
+async fn try_copy(fixture: &Fixture, offsets: RangeInclusive<i64>, topic: &str) -> Result<i64, ApiError> {
     let dead = v1::DeadRecords {
         offset: *offsets.start(),
         last_offset: *offsets.end(),
@@ -25,7 +29,7 @@ async fn copy(fixture: &Fixture, offsets: RangeInclusive<i64>, topic: &str) -> i
         dead_letter_topic: topic.into(),
         ranges: vec![dead],
     };
-    fixture.queues.copy_dead_letters(request, None).await.unwrap().next_offset
+    Ok(fixture.queues.copy_dead_letters(request, None).await?.next_offset)
 }
 
 async fn read_letters(fixture: &Fixture, topic: &str) -> Vec<v1::Record> {
@@ -83,28 +87,19 @@ async fn a_letter_names_its_origin_even_if_the_record_was_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_letter_is_compressed_and_only_then_shortened() {
+async fn a_large_letter_is_compressed_and_never_shortened() {
     let fixture = Fixture::new();
     fixture.logs.create_topic("failed", 1, &[("max.message.bytes", "1500")]);
     let repeated = "x".repeat(100_000);
     let digits = incompressible_text();
-    let mut written = records(&["small", repeated.as_str(), digits.as_str(), "large key"]);
-    written[3].key = Some(digits.into());
-    fixture.append(1, written).await;
+    fixture.append(1, records(&["small", repeated.as_str(), digits.as_str()])).await;
 
-    for offset in 0..=3 {
-        assert_eq!(copy(&fixture, offset..=3, "failed").await, offset + 1, "one call writes one batch");
+    for offset in 0..=1 {
+        assert_eq!(copy(&fixture, offset..=2, "failed").await, offset + 1, "one call writes one batch");
     }
+    let refusal = try_copy(&fixture, 2..=2, "failed").await.unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::MessageTooLarge);
     let letters = read_letters(&fixture, "failed").await;
-    assert_eq!(values(&letters), ["small", repeated.as_str(), "", ""]);
-    assert_eq!(omitted_parts(&letters), [None, None, Some("value"), Some("key,value,headers")]);
-    for letter in &letters {
-        assert_eq!(header(letter, "topic"), Some("jobs"));
-        assert_eq!(header(letter, "error"), Some("invalid job"));
-    }
-
-    let settings = [("max.message.bytes", "1500"), ("compression.type", "uncompressed")];
-    fixture.logs.create_topic("uncompressed", 1, &settings);
-    copy(&fixture, 1..=1, "uncompressed").await;
-    assert_eq!(omitted_parts(&read_letters(&fixture, "uncompressed").await), [Some("value")]);
+    assert_eq!(values(&letters), ["small", repeated.as_str()]);
+    assert_eq!(omitted_parts(&letters), [None, None]);
 }

@@ -14,6 +14,8 @@ pub struct Follower {
     /// The incarnation that sent the latest message; `None` before the first one.
     pub epoch: Option<BrokerEpoch>,
     pub progress: Option<ReplicaProgress>,
+    /// The first offset of its log after a crash; `None` if it has not reported one.
+    pub stable_log_start: Option<Offset>,
     /// When the follower last had all records that the leader had at that time; `None` if it never had.
     pub caught_up_at: Option<Instant>,
     /// The leader's log end at an earlier time. When the follower reaches this offset, it counts as caught up
@@ -36,6 +38,7 @@ impl Follower {
             id,
             epoch: None,
             progress: None,
+            stable_log_start: None,
             caught_up_at: None,
             mark: None,
             held_since: None,

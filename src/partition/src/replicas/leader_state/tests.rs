@@ -480,3 +480,38 @@ fn a_follower_that_takes_no_records_leaves_the_isr_at_once_and_comes_back_when_i
     let older = BrokerRef { epoch: BrokerEpoch(1), ..who(2) };
     assert_eq!(state.pause(older, "full"), Err(Stale::OldIncarnation));
 }
+
+#[test]
+fn a_trim_waits_for_every_replica_that_can_be_elected() {
+    let now = Instant::now();
+    let setup = Setup { min: 2, ..Setup::new(&[1, 2]) };
+    let mut state = setup.lead(0, now);
+    let progress = |state: &LeaderState| state.trim_progress(Offset(7));
+    assert_eq!(progress(&state), TrimProgress::WaitsFor(BrokerId(2)));
+    state.follow(who(2), at(10, 10), Offset(10), now).unwrap();
+    assert_eq!(progress(&state), TrimProgress::NotReportedBy(BrokerId(2)));
+    state.set_stable_log_start(who(2), Some(Offset(6))).unwrap();
+    assert_eq!(progress(&state), TrimProgress::WaitsFor(BrokerId(2)));
+    state.set_stable_log_start(who(2), Some(Offset(7))).unwrap();
+    assert_eq!(progress(&state), TrimProgress::Durable);
+
+    state.set_stable_log_start(who(3), Some(Offset(0))).unwrap();
+    state.follow(who(3), at(10, 10), Offset(10), now).unwrap();
+    assert_eq!(propose(&mut state, 10, 10, now), Some(vec![1, 2, 3]));
+    assert_eq!(progress(&state), TrimProgress::WaitsFor(BrokerId(3)), "the proposal may come into force");
+
+    state.update(&Setup { partition_epoch: 6, isr: ids(&[1]), ..setup }.leader_metadata(), now);
+    assert_eq!(progress(&state), TrimProgress::TooFewInSync);
+}
+
+#[test]
+fn a_follower_joins_the_isr_only_when_it_has_stored_the_trim() {
+    let now = Instant::now();
+    let mut state = Setup::new(&[1]).lead(0, now);
+    state.require_start(Offset(7));
+    state.set_stable_log_start(who(2), Some(Offset(0))).unwrap();
+    state.follow(who(2), at(10, 10), Offset(10), now).unwrap();
+    assert_eq!(propose(&mut state, 10, 10, now), None);
+    state.set_stable_log_start(who(2), Some(Offset(7))).unwrap();
+    assert_eq!(propose(&mut state, 10, 10, now), Some(vec![1, 2]));
+}

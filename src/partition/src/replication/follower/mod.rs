@@ -14,6 +14,7 @@
 mod apply;
 mod config;
 mod inbound;
+mod log_starts;
 mod manager;
 mod request;
 mod stream_state;

@@ -36,6 +36,7 @@ pub(super) fn follow(slot: u32, leader_epoch: i32, followed: &Followed) -> Follo
         log_start_offset: at.log_start.get(),
         high_watermark: Some(high_watermark.get()),
         paused: String::new(),
+        stable_log_start: Some(at.stable_log_start.get()),
     }
 }
 
@@ -46,8 +47,32 @@ pub(super) fn pause(slot: u32, leader_epoch: i32, followed: &Followed) -> Follow
     FollowPartition { paused: why.to_owned(), ..follow(slot, leader_epoch, followed) }
 }
 
-pub(super) fn position(slot: u32, log_end: Offset, flushed: Offset) -> FollowerPosition {
-    FollowerPosition { slot, log_end: log_end.get(), flushed: flushed.get() }
+/// The offsets of a log that its leader must know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Reported {
+    pub log_end: Offset,
+    pub flushed: Offset,
+    pub stable_log_start: Offset,
+}
+
+impl Reported {
+    /// Before the first report.
+    pub(super) const NOTHING: Reported =
+        Reported { log_end: Offset::NONE, flushed: Offset::NONE, stable_log_start: Offset::NONE };
+
+    pub(super) fn of(at: &LogPosition) -> Reported {
+        Reported { log_end: at.log_end, flushed: at.flushed, stable_log_start: at.stable_log_start }
+    }
+}
+
+pub(super) fn position(slot: u32, at: Reported, before: Reported) -> FollowerPosition {
+    let has_new_start = at.stable_log_start != before.stable_log_start;
+    FollowerPosition {
+        slot,
+        log_end: at.log_end.get(),
+        flushed: at.flushed.get(),
+        stable_log_start: has_new_start.then_some(at.stable_log_start.get()),
+    }
 }
 
 /// Whether the request says nothing.

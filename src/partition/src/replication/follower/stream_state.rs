@@ -13,7 +13,7 @@
 //! waits for this replica.
 
 use super::config::FollowerConfig;
-use super::request::{self, Followed};
+use super::request::{self, Followed, Reported};
 use super::throttle::{PIECE_BYTES, Throttle};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -124,8 +124,8 @@ struct Entry {
     state: State,
     // How many attempts have failed in a row.
     failures: u32,
-    // The log end and the flushed offset that were reported last.
-    reported: (Offset, Offset),
+    // The offsets that were reported last.
+    reported: Reported,
     // About how many bytes the leader has more than this log; `None` before any batches came.
     behind: Option<u64>,
 }
@@ -190,7 +190,7 @@ impl StreamState {
 
     fn begin(&mut self, key: u32, epoch: LeaderEpoch, state: State) {
         self.forget(key);
-        let reported = (Offset::NONE, Offset::NONE);
+        let reported = Reported::NOTHING;
         self.entries.insert(key, Entry { epoch, state, failures: 0, reported, behind: None });
         self.last_check = None;
     }
@@ -277,7 +277,7 @@ impl StreamState {
             let (slot, followed) = (self.next_slot, read(key));
             self.next_slot += 1;
             entry.state = State::Following { slot };
-            entry.reported = (followed.at.log_end, followed.at.flushed);
+            entry.reported = Reported::of(&followed.at);
             self.slots.insert(slot, key);
             self.positions.remove(&key);
             request.follow.push(request::follow(slot, entry.epoch.get(), &followed));
@@ -296,11 +296,10 @@ impl StreamState {
         {
             let Some(entry) = self.entries.get_mut(&key) else { continue };
             let State::Following { slot } = entry.state else { continue };
-            let at = read(key).at;
-            let reported = (at.log_end, at.flushed);
+            let reported = Reported::of(&read(key).at);
             if reported != entry.reported {
+                request.positions.push(request::position(slot, reported, entry.reported));
                 entry.reported = reported;
-                request.positions.push(request::position(slot, reported.0, reported.1));
             }
         }
         if self.owed > 0 && (self.is_credit_due() || !request::is_empty(&request)) {
@@ -347,7 +346,12 @@ impl StreamState {
         }
     }
 
-    /// Call this after a partition's log was flushed.
+    /// Whether the leader was told that no crash brings back the partition's records below `start`.
+    pub fn has_reported_start(&self, key: u32, start: Offset) -> bool {
+        self.entries.get(&key).is_some_and(|entry| entry.reported.stable_log_start >= start)
+    }
+
+    /// Call this after a partition's log or its start was flushed.
     pub fn flushed(&mut self, key: u32) {
         if self.entries.get(&key).is_some_and(|entry| matches!(entry.state, State::Following { .. })) {
             self.positions.insert(key);

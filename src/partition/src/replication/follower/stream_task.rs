@@ -3,6 +3,7 @@
 
 use super::apply;
 use super::inbound::{self, Inbound, LeaderMessage};
+use super::log_starts::StartFlusher;
 use super::manager::FollowerContext;
 use super::request::Followed;
 use super::stream_state::{Class, End, Failure, Repair, StreamState};
@@ -92,6 +93,7 @@ pub(super) struct StreamTask {
     // Marked when a log was flushed.
     flushes: Arc<Waiter>,
     marked: Vec<u32>,
+    log_starts: StartFlusher,
     repairs: FuturesUnordered<Repairing>,
     // Repairs that need the object store. They must not hold up the others.
     starts: FuturesUnordered<Repairing>,
@@ -153,6 +155,7 @@ impl StreamTask {
             next_key: 0,
             flushes: Waiter::new(),
             marked: Vec::new(),
+            log_starts: StartFlusher::default(),
             repairs: FuturesUnordered::new(),
             starts: FuturesUnordered::new(),
             to_repair: VecDeque::new(),
@@ -318,6 +321,7 @@ impl StreamTask {
                 }
             }
             () = self.flushes.marked() => self.take_flushes(),
+            keys = self.log_starts.flushed() => keys.into_iter().for_each(|key| self.stream.flushed(key)),
             Some((key, epoch, result)) = self.repairs.next() => self.repaired(key, epoch, result),
             Some((key, epoch, result)) = self.starts.next() => self.repaired(key, epoch, result),
             () = self.contact.asked() => {}
@@ -397,6 +401,7 @@ impl StreamTask {
     fn forget(&mut self, name: &TopicPartition) {
         if let Some(key) = self.keys.remove(name) {
             self.stream.forget(key);
+            self.log_starts.forget(key);
             self.followed.remove(&key).inspect(|followed| followed.partition.set_in_step(None));
         }
     }
@@ -428,6 +433,10 @@ impl StreamTask {
                 apply::apply(partition, epoch, &received, &self.contact, self.shared.seams.clock.steady());
             match applied.inspect_err(|_| partition.set_in_step(None)) {
                 Ok(took) => {
+                    let start = Offset(received.news.log_start_offset).min(partition.log().high_watermark());
+                    if !self.stream.has_reported_start(key, start) {
+                        self.log_starts.request(key, partition.log());
+                    }
                     let moves = took.and_then(|took| self.stream.appended(key, took, now));
                     if let Some(to) = moves.filter(|_| received.news.end.is_none()) {
                         let name = partition.topic_partition().clone();

@@ -144,6 +144,7 @@ pub fn follow(engine: &Engine, who: BrokerRef, wanted: &internal::FollowPartitio
     }
     let from = Offset(wanted.offset);
     let at = ReplicaProgress { log_end: from, flushed: Offset(wanted.flushed) };
+    partition.follower_stored_start(who, leader_epoch, wanted.stable_log_start.map(Offset));
     match partition.follow(who, leader_epoch, at) {
         Some(may_join) => FollowAnswer::Follow(Admitted { partition, leader_epoch, from, may_join }),
         None => replaced(),

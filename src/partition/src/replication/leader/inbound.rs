@@ -153,6 +153,9 @@ impl Inbound<'_> {
     fn position(&mut self, at: &internal::FollowerPosition) {
         // The follower may still report positions for a slot that has ended.
         let Some((partition, leader_epoch)) = self.slots.get(&at.slot) else { return };
+        if let Some(start) = at.stable_log_start {
+            partition.follower_stored_start(self.who, *leader_epoch, Some(Offset(start)));
+        }
         let progress = ReplicaProgress { log_end: Offset(at.log_end), flushed: Offset(at.flushed) };
         match partition.position(self.who, *leader_epoch, progress) {
             Some(true) => self.engine.isr_checks.request(partition),

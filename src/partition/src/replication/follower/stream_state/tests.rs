@@ -19,6 +19,7 @@ impl Logs {
             paused: Some(Arc::new("it is full".to_owned())),
             at: LogPosition {
                 log_start: Offset(0),
+                stable_log_start: Offset(0),
                 log_end: Offset(end),
                 last_epoch: (end > 0).then_some(LeaderEpoch(epoch)),
                 flushed: Offset(flushed),
