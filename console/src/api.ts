@@ -44,6 +44,33 @@ export interface Failure {
   message: string;
   /** What to do about it. May be empty. */
   advice: string;
+  /** The items that have failed, each with its reason. */
+  items?: string[];
+}
+
+/** The result for one item of a call, such as a partition. */
+interface ItemResult {
+  error?: { message: string };
+}
+
+/** A call in which some items have failed. */
+export class PartlyFailed extends Error {
+  constructor(
+    message: string,
+    readonly items: string[],
+  ) {
+    super(message);
+  }
+}
+
+/** One line for each failed item: its name and the reason. */
+export function failedItems<T extends ItemResult>(results: T[], nameOf: (result: T) => string): string[] {
+  return results.flatMap((result) => (result.error ? [`${nameOf(result)}: ${result.error.message}`] : []));
+}
+
+/** Throws if the only item of a call has failed. */
+export function checkItem({ results: [result] }: { results: ItemResult[] }): void {
+  if (result?.error) throw new Error(result.error.message);
 }
 
 /** Begins a message with a capital letter, unless its first word may be a name. */
@@ -62,6 +89,7 @@ export function errorCodeOf(thrown: unknown): string | null {
 export function toFailure(thrown: unknown): Failure {
   const error = ConnectError.from(thrown);
   const message = sentence(error.rawMessage);
+  if (thrown instanceof PartlyFailed) return { kind: "other", message, advice: "", items: thrown.items };
   if (error.cause instanceof Undelivered) return { kind: "other", message, advice: sentence(error.cause.advice) };
   switch (error.code) {
     case Code.PermissionDenied:

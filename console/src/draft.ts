@@ -60,6 +60,12 @@ export function bytesOf(draft: Draft, what: string): Uint8Array | undefined {
   return data;
 }
 
+/** Whether a field has exactly these bytes, in whichever form. */
+export function hasBytes(draft: Draft, data: Uint8Array | undefined): boolean {
+  const own = draft.form === "Hex" ? fromHex(draft.text) : bytesOf(draft, "");
+  return own?.length === data?.length && (own ?? []).every((byte, index) => byte === data?.[index]);
+}
+
 /** The fields for a record that is sent again, or for a new one. */
 export function recordDraft(record?: StoredRecord): RecordDraft {
   const headers = record?.headers.map(({ key, rawKey, value }, id) => ({

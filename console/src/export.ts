@@ -1,8 +1,8 @@
 /** Takes records out of the list: into a file, or into another topic. */
 import { base64Encode } from "@bufbuild/protobuf/wire";
-import { producer, toFailure } from "./api.js";
+import { failedItems, PartlyFailed, producer, toFailure } from "./api.js";
 import { sizeOf } from "./browse.js";
-import { bytes, count } from "./format.js";
+import { bytes, count, plural } from "./format.js";
 import { Reader, type Row, type Source, type Start } from "./reader.js";
 import { toText } from "./text.js";
 
@@ -88,11 +88,12 @@ function* writesOf(rows: Row[]): Generator<Row[]> {
 }
 
 /** The error for rows of one partition. It names the largest, because that may be what the topic refuses. */
-function failure(message: string, rows: Row[]): Error {
+function failure(message: string, rows: Row[], items: string[] = []): Error {
   const [largest] = rows.toSorted((one, other) => sizeOf(other) - sizeOf(one));
-  if (!largest) return new Error(message);
+  if (!largest) return new PartlyFailed(message, items);
   const place = `offset ${count(largest.record.offset)} of partition ${largest.partition}`;
-  return new Error(`${message}. The largest record of this write is at ${place}, with ${bytes(sizeOf(largest))}.`);
+  const text = `${message}. The largest record of this write is at ${place}, with ${bytes(sizeOf(largest))}.`;
+  return new PartlyFailed(text, items);
 }
 
 /** Writes the rows, and calls `onWritten` with those that are acknowledged. Throws at the first failure. */
@@ -122,11 +123,8 @@ export async function copyTo(
       });
     const isWritten = (index: number): boolean => (positions[index]?.offset ?? -1n) >= 0n;
     onWritten(group.filter((_, index) => isWritten(index)));
-    const error = results.find((result) => result.error)?.error;
-    if (error)
-      throw failure(
-        error.message,
-        group.filter((_, index) => !isWritten(index)),
-      );
+    const failed = failedItems(results, (result) => `Partition ${result.partition}`);
+    const rest = group.filter((_, index) => !isWritten(index));
+    if (failed.length > 0) throw failure(`The write has failed in ${plural(failed.length, "partition")}`, rest, failed);
   }
 }

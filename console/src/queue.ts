@@ -9,8 +9,6 @@ import type { Finding } from "./health.js";
 export const DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name";
 /** The setting that stops deliveries. */
 export const PAUSED = "share.paused";
-/** The setting that delivers the records of a key one after the other. */
-export const ORDER_BY_KEY = "share.order.by.key";
 /** A record is too old if it is unfinished for longer. The alert has the same limit. */
 const TOO_OLD_MS = 3_600_000;
 

@@ -3,7 +3,7 @@ import { ErrorCode, IsolationLevel, type Record as StoredRecord } from "../gen/c
 import { OffsetSpec, RecordOutcome, type SearchResult } from "../gen/consumer_pb.js";
 import type { DecodedRecord } from "../gen/schema_pb.js";
 import { consumer, errorCodeOf, toFailure } from "./api.js";
-import { plural, sum } from "./format.js";
+import { sum } from "./format.js";
 import { pause } from "./load.js";
 
 /** About this many records are asked for first, over all partitions. Each further call takes more. */
@@ -16,6 +16,8 @@ const MAX_LIVE_RECORDS = 200;
 const RETRY_MS = 1000;
 /** A partition is given up after this many errors in a row that may pass, as during an election. */
 const MAX_FAILURES = 8;
+/** A smaller time probably counts seconds. */
+const MIN_TIME_MS = 100_000_000_000n;
 /** The note of a search that has gone on without the registry. */
 export const NO_REGISTRY = "The schema registry does not answer. Records are shown and searched as bytes.";
 
@@ -182,10 +184,15 @@ export class Reader {
 
   /** Finds the offsets at which reading begins and ends. */
   static async open(source: Source, start: Start, signal: AbortSignal): Promise<Reader> {
-    const list = async (spec: OffsetSpec, timestampMs: bigint = 0n) => {
+    if (start.from === "time" && start.at > 0n && start.at < MIN_TIME_MS) {
+      throw new Error("The time is before March 1973. In a link, it must count milliseconds, not seconds.");
+    }
+    const list = async (spec: OffsetSpec, timestampMs: bigint = 0n, isolationLevel = isolation(source)) => {
       const partitions = source.partitions.map((partition) => ({ topic: source.topic, partition, spec, timestampMs }));
-      return (await consumer.listOffsets({ partitions, isolationLevel: isolation(source) }, { signal })).results;
+      return (await consumer.listOffsets({ partitions, isolationLevel }, { signal })).results;
     };
+    // These come first, so that they exceed the other ends only if a transaction is open.
+    const written = source.committedOnly ? await list(OffsetSpec.LATEST, 0n, IsolationLevel.READ_UNCOMMITTED) : [];
     const ends = await list(OffsetSpec.LATEST);
     const byTime = start.from === "time" ? await list(OffsetSpec.TIMESTAMP, start.at) : [];
     const parts: Part[] = [];
@@ -194,11 +201,16 @@ export class Reader {
       const failure = error ?? byTime[index]?.error;
       const wanted = start.from === "offset" ? start.at : (byTime[index]?.offset ?? 0n);
       const firstOffset = wanted < 0n ? end : least(most(logStartOffset, wanted), end);
-      if (failure) failed.push(failure.message);
+      if (failure) failed.push(`Partition ${partition} cannot be read: ${failure.message}`);
       else parts.push({ partition, firstOffset, endOffset: end, liveOffset: end, found: [], failures: 0 });
     }
     const reader = new Reader(source, parts, start.from === "newest");
-    if (failed[0]) reader.notes.add(`${plural(failed.length, "partition")} cannot be read: ${failed[0]}`);
+    for (const note of failed) reader.notes.add(note);
+    const held = ends.filter(({ offset, error }, index) => !error && (written[index]?.offset ?? 0n) > offset);
+    if (held.length > 0) {
+      const numbers = held.map(({ partition }) => partition).join(", ");
+      reader.notes.add(`When reading began, an open transaction held back the newest records of partition ${numbers}.`);
+    }
     return reader;
   }
 

@@ -33,6 +33,8 @@ export async function send(url: RequestInfo | URL, options?: RequestInit): Promi
   const headers = new Headers(options?.headers);
   // It proves that this is the broker's own page, also if a proxy changes the header Host.
   headers.set("thalweg-console", "1");
+  // A call can then succeed although some of its items have failed. The views check and show each item.
+  headers.set("thalweg-item-errors", "in-response");
   const response = await fetch(url, { ...options, headers, redirect: "manual" }).catch((error: unknown) => {
     if (!(error instanceof TypeError)) throw error;
     const advice = "Check that it runs, and that a forwarded port is still open.";

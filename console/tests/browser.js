@@ -21,7 +21,7 @@ function cluster(name) {
     const command = `produce ${topic} --transactional-id ${topic} --transaction-ms 100000 --transaction-timeout-ms 200000`;
     const producer = spawn(process.env.PROGRAM, [...flags, ...command.split(" ")]);
     producer.stdin.write(lines);
-    await until(() => run(`consume ${topic} --tail 1 --until-end`).includes(lines));
+    await until(() => run(`consume ${topic} --tail 1 --until-end --isolation read_uncommitted`).includes(lines));
     return producer;
   };
   return { url: process.env[`${name}_URL`], flags, run, begin };

@@ -160,8 +160,10 @@ test("users, rules and quotas are changed within the user's rights, and an ended
     assert.match(secured.run("quota list"), /dora.*25/);
     await button(page, "Password user:dora").click();
     await submit({ "New password": `${PASSWORD}!` }, "Save", "Set the password");
+    secured.run("token create dora");
     await button(page, "Delete user:dora").click();
-    await submit({}, "Delete", "Deleted the password");
+    await submit({}, "Delete", "Deleted the password and 1 token");
+    assert.doesNotMatch(secured.run("token list"), /dora/);
     assert.doesNotMatch(secured.run("user list"), /dora/);
 
     secured.run("user delete manager");
@@ -178,10 +180,12 @@ test("records are listed from each start, searched, and followed with a pause", 
     open.run("topic create many --partitions 1");
     const old = Array.from(
       { length: 3000 },
-      (_, at) => `${JSON.stringify({ value: `record ${at}`, timestamp: 1_000_000 + at })}\n`,
+      (_, at) => `${JSON.stringify({ value: `record ${at}`, timestamp: 1_500_000_000_000 + at })}\n`,
     );
     open.run("produce many --input json", old.join(""));
-    const starts = { "from=oldest": 0, "from=offset&at=1234": 1234, "from=time&at=1002000": 2000, "": 2999 };
+    await page.goto(`${open.url}/#/topics/many?from=time&at=1500000002`);
+    await sees(page.getByRole("alert"), "not seconds");
+    const starts = { "from=oldest": 0, "from=offset&at=1234": 1234, "from=time&at=1500000002000": 2000, "": 2999 };
     for (const [start, first] of Object.entries(starts)) {
       await page.goto(`${open.url}/#/topics/many?${start}`);
       await values(page).first().getByText(`record ${first}`, { exact: true }).waitFor();
@@ -206,6 +210,11 @@ test("a topic is changed, extended, and deleted after its name is typed", () =>
     open.run("topic create changed --partitions 2");
     await page.goto(`${open.url}/#/topics/changed?tab=settings&q=retention.ms`);
     await button(page, "Edit retention.ms").click();
+    for (const [typed, refusal] of Object.entries({ 30: "needs a unit", "1,5 days": "1,5 days" })) {
+      await dialog.getByLabel("Value").fill(typed);
+      await button(dialog, "Save").click();
+      await sees(dialog.getByRole("alert"), refusal);
+    }
     await dialog.getByLabel("Value").fill("12 hours");
     await button(dialog, "Save").click();
     await sees(page, "43200000 ms");
@@ -250,10 +259,10 @@ test("an open transaction is listed and aborted, and the list of committed recor
       for (const child of [producer, reader]) child.kill("SIGKILL");
     }
     open.run("produce pending", "last\n");
-    await page.goto(`${open.url}/#/topics/pending?committed=1`);
+    await page.goto(`${open.url}/#/topics/pending`);
     await sees(page, "50 records shown.");
     assert.deepEqual(await values(page).allTextContents(), ["last", ...lines(251, 300).trim().split("\n").reverse()]);
-    await page.goto(`${open.url}/#/topics/pending?committed=1&from=offset&at=298`);
+    await page.goto(`${open.url}/#/topics/pending?from=offset&at=298`);
     await sees(page, "3 records shown.");
     assert.deepEqual(await values(page).allTextContents(), ["record 298", "record 299", "last"]);
   }));
@@ -264,7 +273,7 @@ test("pages of many partitions show each record once, in the order of their time
     const all = Array.from({ length: 600 }, (_, at) => ({
       key: `${at % 77}`,
       value: `${at}`,
-      timestamp: 1_000_000 + at,
+      timestamp: 1_500_000_000_000 + at,
     }));
     open.run("produce spread --input json", all.map((record) => `${JSON.stringify(record)}\n`).join(""));
     await page.goto(`${open.url}/#/topics/spread`);

@@ -96,7 +96,7 @@ test("a queue is configured, names its problem and its worker, and is reset and 
     open.run("queue configure scanners");
     const says = await watch(page, open.url, "queues/scanners?tab=settings");
     await sees(page, "The queue reads no topic yet.");
-    await edit("share.record.lock.duration.ms", "10");
+    await edit("share.record.lock.duration.ms", "10ms");
     await sees(dialog.getByRole("alert"), "from 1000");
     await dialog.getByLabel("Value").fill("2 minutes");
     await button(dialog, "Save").click();
@@ -132,7 +132,7 @@ test("a queue is configured, names its problem and its worker, and is reset and 
     assert.equal((await fetch(`${open.url}/queues/scanners`)).status, 404);
   }));
 
-test("a queue is paused, its dead records are discarded and redriven, and new partitions come with a warning", () =>
+test("a queue is paused, its dead records are discarded and redriven, and new partitions need consent", () =>
   visit(open, "", async (page) => {
     const confirm = async (opener, submit, result) => {
       await button(page, opener).click();
@@ -157,8 +157,14 @@ test("a queue is paused, its dead records are discarded and redriven, and new pa
     await figure(page, "Waiting", 2);
 
     await page.goto(`${open.url}/#/topics/bills?tab=partitions`);
-    await button(page, "Add partitions").click();
-    await sees(page, "break the order by key of these queues: billers.");
+    open.run("produce bills --key ann", "five\n");
+    await confirm("Add partitions", "Add", "No partition was added.");
+    await sees(page.getByRole("dialog"), /order/i);
+    await audit(page);
+    assert.match(open.run("topic describe bills"), /PartitionCount: 1/);
+    await page.getByLabel("Add the partitions anyway").check();
+    await button(page.getByRole("dialog"), "Add").click();
+    await sees(page, "bills now has 2 partitions.");
   }));
 
 test("the buttons of a queue name the rights that they need", () =>

@@ -86,6 +86,11 @@ test("Send again keeps the partition and each byte that is not edited, of random
       .map(({ partition, key, value, headers }) => ({ partition, key, value, headers }));
     const inOrder = (records) => records.toSorted((one, other) => one.partition - other.partition);
     assert.deepEqual(inOrder(copies), inOrder(expected));
+
+    // Another key chooses its own partition.
+    await button(page, "Send again").click();
+    await dialog.getByRole("group", { name: "Key", exact: true }).getByRole("textbox").fill("abcd");
+    assert.equal(await dialog.getByRole("spinbutton", { name: "Partition" }).inputValue(), "");
   }));
 
 test("the form writes null, bytes and rows of headers", () =>
@@ -148,7 +153,11 @@ test("a search finds what the page shows, marks aborted records, and its records
     await finds("ff fe", "ff fe");
     await finds("key=699", order(699));
     await finds("4096", "ff fe");
-    await finds("value.id=1000", order(1000));
+    await page.getByLabel("Search records").fill("value.id=1000");
+    await sees(page, "found 0.");
+    await sees(page, "an open transaction held back the newest records of partition");
+    await page.getByLabel("Committed only").uncheck();
+    await link(page, order(1000)).waitFor();
     await sees(page.getByRole("table"), "Pending");
     producer.kill("SIGKILL");
     open.run("transaction abort searched");

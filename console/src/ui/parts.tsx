@@ -160,7 +160,22 @@ export function Failed({ failure }: { failure: Failure }): JSX.Element {
   return (
     <div role="alert">
       <Banner tone={failure.kind === "refused" ? "neutral" : "bad"} state={failure.message} next={failure.advice} />
+      <FailedItems items={failure.items} />
     </div>
+  );
+}
+
+/** The items of a call that have failed, each with its reason. */
+export function FailedItems({ items = [] }: { items?: string[] }): JSX.Element | null {
+  if (items.length === 0) return null;
+  return (
+    <ul class="failed-items" aria-label="Failures">
+      {items.map((item) => (
+        <li key={item}>
+          <Name text={item} />
+        </li>
+      ))}
+    </ul>
   );
 }
 

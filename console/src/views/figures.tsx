@@ -9,7 +9,8 @@ import type { Figures, Report } from "../usage.js";
 export function UsageGaps({ report }: { report?: Report }): JSX.Element | null {
   if (!report?.silent[0]) return null;
   const state = `Rates and some sizes are not known without broker ${report.silent.map((one) => one.brokerId).join(", ")}.`;
-  return <Banner tone="warning" state={state} next={report.silent[0].error?.message ?? ""} />;
+  const reasons = new Set(report.silent.map(({ error }) => error?.message));
+  return <Banner tone="warning" state={state} next={[...reasons].join("; ")} />;
 }
 
 /** The size of a topic with this many partitions. Nobody knows that of a partition without a leader. */

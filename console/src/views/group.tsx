@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import { type GroupDescription, GroupKind, type GroupMember, type GroupPartition } from "../../gen/group_pb.js";
-import { groups } from "../api.js";
+import { checkItem, groups } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
 import { explainLag } from "../lag.js";
 import { useLoad } from "../load.js";
@@ -27,7 +27,7 @@ function resettable({ groupId, partitions, members }: GroupDescription): Resetta
 
 function DeleteDialog({ id, close }: Closable & { id: string }): JSX.Element {
   const remove = async (): Promise<string> => {
-    await groups.deleteGroups({ groupIds: [id] });
+    checkItem(await groups.deleteGroups({ groupIds: [id] }));
     location.assign(href(["groups"]));
     return `Deleted the group ${id}.`;
   };

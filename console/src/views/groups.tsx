@@ -1,14 +1,14 @@
 /** The list of groups. Only the groups of the page are described. */
 import type { JSX } from "preact";
 import { type GroupDescription, GroupState, type ListedGroup } from "../../gen/group_pb.js";
-import { groups } from "../api.js";
+import { failedItems, groups } from "../api.js";
 import { count, plural } from "../format.js";
 import type { Tone } from "../health.js";
 import { useLoad } from "../load.js";
 import { lastCommit, totalLag } from "../progress.js";
 import { href, type Params } from "../route.js";
 import { FilteredEmpty } from "../ui/filtered.js";
-import { Ago, Badge, Banner, Empty, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
+import { Ago, Badge, Banner, Empty, FailedItems, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 
 const PAGE_SIZE = 25;
@@ -70,7 +70,12 @@ function GroupTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
     ["Lag", of((group) => <Lag group={group} />), "number"],
     ["Last commit", of((group) => <Ago ms={lastCommit(group)} />), "number wide-only"],
   ];
-  return <Table label="List of groups" rows={listed} columns={columns} keyOf={(row) => row.groupId} />;
+  return (
+    <>
+      <FailedItems items={failedItems(described.value?.groups ?? [], ({ groupId }) => `Group ${groupId}`)} />
+      <Table label="List of groups" rows={listed} columns={columns} keyOf={(row) => row.groupId} />
+    </>
+  );
 }
 
 /** One page of all groups, or of those that read `topic`. */

@@ -8,7 +8,7 @@ import type { Row, Start } from "../reader.js";
 import { hrefWith, type Params, setParams } from "../route.js";
 import type { Style } from "../text.js";
 import { Icon } from "../ui/icon.js";
-import { Banner, Bar, Empty, Failed, Waiting } from "../ui/parts.js";
+import { Banner, Bar, Empty, Failed, FailedItems, Waiting } from "../ui/parts.js";
 import { type Column, Search, Table } from "../ui/table.js";
 import { KeyPreview, ValuePreview } from "./preview.js";
 import { Outcome, RecordPanel } from "./record.js";
@@ -143,8 +143,8 @@ function StartControls({ topic, start, params }: { topic: Topic; start: Start; p
       <label class="tick" title="Hides the records of open and aborted transactions">
         <input
           type="checkbox"
-          checked={!!params.committed}
-          onChange={(event) => setParams({ committed: event.currentTarget.checked ? "1" : "" })}
+          checked={!params.uncommitted}
+          onChange={(event) => setParams({ uncommitted: event.currentTarget.checked ? "" : "1" })}
         />
         Committed only
       </label>
@@ -206,11 +206,11 @@ function Nothing({
 
 /** The tab with the records. */
 export function Messages({ topic, params }: { topic: Topic; params: Params }): JSX.Element {
-  const { q = "", partition, committed, paused, record } = params;
+  const { q = "", partition, uncommitted, paused, record } = params;
   const [refreshes, setRefreshes] = useState(0);
   const start = startOf(params);
   const partitions = partition ? [Number(partition)] : topic.partitions.map((one) => one.partition);
-  const source = { topic: topic.name, partitions, filter: q, committedOnly: !!committed, isoTimes: !!params.iso };
+  const source = { topic: topic.name, partitions, filter: q, committedOnly: !uncommitted, isoTimes: !!params.iso };
   const key = JSON.stringify([source, topic.topicId, params.from, params.at, refreshes]);
   const isNewest = start.from === "newest";
   // The list stands still while a record is open.
@@ -241,6 +241,7 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
         {browser.notes.slice(0, 3).map((note) => (
           <Banner key={note} tone="warning" state={note} next="" />
         ))}
+        <FailedItems items={browser.notes.slice(3)} />
         {(q || browser.rows.length > 0) && (
           <Progress browser={browser} isSearch={!!q} isBackwards={isNewest}>
             {browser.rows.length > 0 && <Results source={source} start={start} />}
@@ -253,7 +254,7 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
           keyOf={placeOf}
           firstRows={Number.POSITIVE_INFINITY}
           classOf={(row) => (placeOf(row) === record ? "selected" : undefined)}
-          empty={<Nothing browser={browser} isSearch={!!q} isPartial={"at" in start || !!partition || !!committed} />}
+          empty={<Nothing browser={browser} isSearch={!!q} isPartial={"at" in start || !!partition} />}
         />
       </div>
       {record && (

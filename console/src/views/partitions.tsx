@@ -1,17 +1,17 @@
 /** Partitions with their leaders, replicas and offsets. */
 import type { ComponentChildren, JSX } from "preact";
+import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Partition, Topic } from "../../gen/admin_pb.js";
+import { IsolationLevel } from "../../gen/common_pb.js";
 import type { ListOffsetsResult } from "../../gen/consumer_pb.js";
-import { GroupKind } from "../../gen/group_pb.js";
-import { admin, consumer, groups, queues } from "../api.js";
+import { admin, consumer, errorCodeOf, failedItems } from "../api.js";
 import { bytes, count, plural } from "../format.js";
 import { useLoad } from "../load.js";
-import { ORDER_BY_KEY } from "../queue.js";
 import { onTopic } from "../rights.js";
 import { href } from "../route.js";
-import { Action, type Closable, Dialog, Field, type Values } from "../ui/form.js";
-import { Badge, Banner, Card, None, Sum, Unknown } from "../ui/parts.js";
+import { Action, type Closable, Dialog, Field, Tick, type Values } from "../ui/form.js";
+import { Badge, Card, FailedItems, None, Sum, Unknown, Warnings } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 interface Row {
@@ -82,46 +82,27 @@ export function PartitionTable({
   );
 }
 
-/** The queues that read a topic with order by key, as far as the user may see them. */
-async function orderedQueues(topic: string, call: { signal: AbortSignal }): Promise<string[]> {
-  const listed = await groups.listGroups({ topic, kinds: [GroupKind.QUEUE] }, call);
-  const ordered: string[] = [];
-  for (const { groupId } of listed.groups) {
-    const { settings } = await queues.describeQueue({ groupId, settingsOnly: true }, call);
-    if (settings.some(({ name, value }) => name === ORDER_BY_KEY && value === "true")) ordered.push(groupId);
-  }
-  return ordered;
-}
-
-function KeyOrderWarning({ topic }: { topic: string }): JSX.Element | null {
-  const { value = [], failure } = useLoad(topic, (call) => orderedQueues(topic, call), 0);
-  if (failure) return <Banner tone="neutral" state="Queues with order by key are not known." next={failure.message} />;
-  if (value.length === 0) return null;
-  return (
-    <Banner
-      tone="warning"
-      state={`New partitions break the order by key of these queues: ${value.join(", ")}.`}
-      next="To keep the order, stop the producers until the queues are empty."
-    />
-  );
-}
-
+/** Adds partitions. If the broker says that this breaks something, the dialog shows what, and asks for consent. */
 function GrowDialog({ topic, close }: Closable & { topic: Topic }): JSX.Element {
   const now = topic.partitions.length;
-  const grow = async ({ total }: Values): Promise<string> => {
-    await admin.createPartitions({ topic: topic.name, totalPartitions: Number(total) });
+  const [breaks, setBreaks] = useState<string[]>();
+  const grow = async ({ total, force }: Values): Promise<string> => {
+    const request = { topic: topic.name, totalPartitions: Number(total), force: !!force };
+    await admin.createPartitions(request).catch(async (error: unknown) => {
+      if (errorCodeOf(error) !== "FORCE_REQUIRED") throw error;
+      setBreaks((await admin.createPartitions({ ...request, force: true, validateOnly: true })).warnings);
+      throw new Error("No partition was added. To keep these guarantees, copy the records to a new topic instead.");
+    });
     return `${topic.name} now has ${plural(Number(total), "partition")}.`;
   };
   return (
-    <Dialog title="Add partitions" submit="Add" onSubmit={grow} close={close}>
-      <p>
-        Partitions cannot be removed again. New records of a key may go to another partition than its old ones, and a
-        repeat of an earlier message id may be stored again.
-      </p>
-      <KeyOrderWarning topic={topic.name} />
+    <Dialog title="Add partitions" submit="Add" isDangerous={!!breaks} onSubmit={grow} close={close}>
+      <p>Partitions cannot be removed again.</p>
       <Field label="New total" hint={`The topic has ${plural(now, "partition")}.`}>
         <input name="total" type="number" min={now + 1} max={10_000} defaultValue={now + 1} required />
       </Field>
+      <Warnings of={breaks} />
+      {breaks && <Tick name="force" label="Add the partitions anyway" />}
     </Dialog>
   );
 }
@@ -131,8 +112,9 @@ export function Partitions({ topic }: { topic: Topic }): JSX.Element {
   const led = topic.partitions
     .filter(({ leaderId }) => leaderId >= 0)
     .map(({ partition }) => ({ topic: topic.name, partition }));
+  const request = { partitions: led, isolationLevel: IsolationLevel.READ_UNCOMMITTED };
   const ends = useLoad(JSON.stringify(led), async (call) =>
-    led.length > 0 ? (await consumer.listOffsets({ partitions: led }, call)).results : [],
+    led.length > 0 ? (await consumer.listOffsets(request, call)).results : [],
   );
   const offsets = new Map(
     (ends.failure ? [] : ends.value)?.filter((one) => !one.error).map((one) => [one.partition, one]),
@@ -147,6 +129,7 @@ export function Partitions({ topic }: { topic: Topic }): JSX.Element {
   );
   return (
     <Card title="Partitions" actions={!topic.internal && grow}>
+      <FailedItems items={failedItems(ends.value ?? [], ({ partition }) => `Partition ${partition}`)} />
       <PartitionTable rows={rows} />
     </Card>
   );

@@ -4,7 +4,7 @@ import { useContext, useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import { GroupKind } from "../../gen/group_pb.js";
 import type { DescribeQueueResponse, QueuePartition, QueueWorker } from "../../gen/queue_pb.js";
-import { groups, queues } from "../api.js";
+import { checkItem, groups, queues } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
 import { useLoad } from "../load.js";
 import { KEPT_SAMPLES, keyOf, topicsOf } from "../progress.js";
@@ -36,7 +36,7 @@ function resettable({ groupId, partitions, workers }: DescribeQueueResponse): Re
 
 function DeleteDialog({ queue, close }: Closable & { queue: DescribeQueueResponse }): JSX.Element {
   const remove = async (): Promise<string> => {
-    await groups.deleteGroups({ groupIds: [queue.groupId] });
+    checkItem(await groups.deleteGroups({ groupIds: [queue.groupId] }));
     location.assign(href(["queues"]));
     return `Deleted the queue ${queue.groupId}.`;
   };

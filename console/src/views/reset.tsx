@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { OffsetSpec } from "../../gen/consumer_pb.js";
 import { GroupKind, type ResetOffsetsRequestSchema, type ResetResult } from "../../gen/group_pb.js";
-import { groups } from "../api.js";
+import { failedItems, groups, PartlyFailed } from "../api.js";
 import { count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
 import { keyOf } from "../progress.js";
@@ -119,11 +119,10 @@ export function ResetDialog({
       to: { case: "offsets", value: { offsets } },
     });
     onDone();
-    const failed = results.filter((result) => result.error);
-    if (failed[0])
-      throw new Error(
-        `${count(failed.length)} of ${plural(results.length, "offset")} did not change: ${failed[0].error?.message}`,
-      );
+    const failed = failedItems(results, ({ topic, partition }) => `Partition ${partition} of ${topic}`);
+    if (failed.length > 0) {
+      throw new PartlyFailed(`${count(failed.length)} of ${plural(results.length, "offset")} did not change.`, failed);
+    }
     return `Reset ${plural(results.length, "offset")}.`;
   };
   const { to } = values;

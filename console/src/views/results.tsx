@@ -1,13 +1,13 @@
 /** Downloads all records of a search, or sends them to another topic. Each dialog first counts them. */
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { admin, type Failure, toFailure } from "../api.js";
+import { admin, type Failure, PartlyFailed, toFailure } from "../api.js";
 import { sizeOf } from "../browse.js";
 import { type Collected, collect, copyTo, download, jsonLine } from "../export.js";
 import { bytes, count, plural, sum } from "../format.js";
 import { isCommitted, NO_REGISTRY, type Row, type Source, type Start } from "../reader.js";
 import { type Closable, Dialog, Field, Opener, Tick, type Values } from "../ui/form.js";
-import { Banner, Bar, Failed } from "../ui/parts.js";
+import { Banner, Bar, Failed, FailedItems } from "../ui/parts.js";
 import { toast } from "../ui/toast.js";
 
 interface SearchProps {
@@ -62,6 +62,7 @@ function ResultsDialog({ source, start, onSubmit, children, ...dialog }: Results
           next={note === NO_REGISTRY ? "Matches in their JSON are missing." : "Those records are missing."}
         />
       ))}
+      <FailedItems items={found.notes.slice(3)} />
       {others > 0 && (
         <Tick name="uncommitted" label={`Add ${plural(others, "record")} of aborted or open transactions`} />
       )}
@@ -111,8 +112,10 @@ function CopyDialog(props: SearchProps & Closable): JSX.Element {
     ).catch((error: unknown) => {
       const state = `${count(done.size)} of ${plural(rows.length, "record")} are acknowledged.`;
       if (signal.aborted) toast(`Stopped. ${state}`);
-      throw new Error(
-        `${toFailure(error).message} ${state} Send tries the rest again, and can then repeat some of this write.`,
+      const { message, items = [] } = toFailure(error);
+      throw new PartlyFailed(
+        `${message} ${state} Send tries the rest again, and can then repeat some of this write.`,
+        items,
       );
     });
     return `Sent ${plural(rows.length, "record")} to ${target.topic}.`;

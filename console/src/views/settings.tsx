@@ -21,7 +21,7 @@ type Alter = (change: { set?: Record<string, string>; unset?: string[] }) => Pro
 
 /** What people may type for a unit. */
 const EXAMPLES: Record<string, string> = {
-  ms: "In milliseconds, or such as 30s, 12h or 7d.",
+  ms: "With a unit, such as 500ms, 30s, 12h or 7d.",
   bytes: "In bytes, or such as 512KiB or 2GiB.",
 };
 
@@ -32,11 +32,24 @@ const TIME_UNITS: [ms: number, name: string][] = [
   [1000, "second"],
 ];
 
+/** A number and a unit in words. Commas can only separate thousands. */
+const IN_WORDS = /^\s*(\d+|[1-9]\d{0,2}(?:,\d{3})+) *(millisecond|second|minute|hour|day|[KMGT]?i?B)s?\s*$/;
+
 /** What the user has typed, as the broker takes it: `7d` for `7 days`. */
-export function settingValue(typed: string = ""): string {
-  const [, number, unit = ""] = /^\s*([\d,]+) *(millisecond|second|minute|hour|day|[KMGT]?i?B)s?\s*$/.exec(typed) ?? [];
+function settingValue(typed: string): string {
+  const [, number, unit = ""] = IN_WORDS.exec(typed) ?? [];
   if (!number) return typed.trim();
   return number.replaceAll(",", "") + (unit === "millisecond" ? "ms" : unit.endsWith("B") ? unit : unit.charAt(0));
+}
+
+/** Whether a text is a number that needs a unit. 0 and -1 do not. */
+const lacksUnit = (text: string): boolean => /^\+?0*[1-9]\d*$/.test(text);
+
+/** Like `settingValue`, but throws for a number without a unit. The console shows days, so 30 can mean 30 days. */
+export function durationValue(typed: string = ""): string {
+  const value = settingValue(typed);
+  if (lacksUnit(value)) throw new Error(`The time ${value} needs a unit, such as ${value}d, ${value}s or ${value}ms.`);
+  return value;
 }
 
 /** A value as people read it: `7 days` for 604800000 ms. */
@@ -52,11 +65,12 @@ export function settingText(value: string, unit: string): string {
 
 function EditDialog({ entry, alter, close }: Closable & { entry: Entry; alter: Alter }): JSX.Element {
   const save = async ({ value: typed = "" }: Values): Promise<string> => {
-    const value = settingValue(typed);
+    const value = entry.unit === "ms" ? durationValue(typed) : settingValue(typed);
     const warnings = await alter(value ? { set: { [entry.name]: value } } : { unset: [entry.name] });
     const done = value ? `Changed ${entry.name}.` : `${entry.name} has its default again.`;
     return warnings.length > 0 ? `${done} See the warning at the top of the page.` : done;
   };
+  const withUnit = (value = ""): string => (entry.unit === "ms" && lacksUnit(value) ? `${value}ms` : value);
   const ofDefault = entry.defaultValue === undefined ? "" : `: ${settingText(entry.defaultValue, entry.unit)}`;
   return (
     <Dialog title={entry.name} submit="Save" onSubmit={save} close={close}>
@@ -64,8 +78,8 @@ function EditDialog({ entry, alter, close }: Closable & { entry: Entry; alter: A
       <Field label="Value" hint={`${EXAMPLES[entry.unit] ?? ""} Leave it empty for the default${ofDefault}.`}>
         <input
           name="value"
-          defaultValue={entry.isOverridden ? entry.value : ""}
-          placeholder={entry.defaultValue}
+          defaultValue={entry.isOverridden ? withUnit(entry.value) : ""}
+          placeholder={withUnit(entry.defaultValue)}
           autocomplete="off"
         />
       </Field>

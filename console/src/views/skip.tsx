@@ -2,10 +2,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { type GroupDescription, GroupKind, type GroupPartition } from "../../gen/group_pb.js";
-import { groups } from "../api.js";
+import { checkItem, groups } from "../api.js";
 import { count, localTime } from "../format.js";
 import { useLoad } from "../load.js";
-import { isCommitted, readFirst } from "../reader.js";
+import { readFirst } from "../reader.js";
 import type { Part } from "../schema.js";
 import { preview, previewJson } from "../text.js";
 import { type Closable, Dialog, Tick } from "../ui/form.js";
@@ -22,7 +22,7 @@ interface SkipProps extends Closable {
 /** The dialog. Markers of transactions are no records, so it looks for the next record. */
 export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element {
   const { topic, partition, committedOffset: firstOffset = 0n } = at;
-  const [committedOnly, setCommittedOnly] = useState(false);
+  const [committedOnly, setCommittedOnly] = useState(true);
   const next = useLoad(
     `${firstOffset} ${committedOnly}`,
     async ({ signal }) => ({ row: await readFirst({ topic, committedOnly }, { partition, firstOffset }, signal) }),
@@ -32,7 +32,7 @@ export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element
   const skip = async (): Promise<string> => {
     const offset = row?.record.offset ?? -2n;
     const offsets = [{ topic, partition, offset: offset + 1n }];
-    await groups.resetOffsets({ groupId: group.groupId, to: { case: "offsets", value: { offsets } } });
+    checkItem(await groups.resetOffsets({ groupId: group.groupId, to: { case: "offsets", value: { offsets } } }));
     onDone();
     return `Skipped offset ${count(offset)} in partition ${partition} of ${topic}.`;
   };
@@ -69,9 +69,7 @@ export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element
           )
         }
       </Loaded>
-      {(committedOnly || (row && !isCommitted(row))) && (
-        <Tick name="committed" label="The group reads only committed records" />
-      )}
+      <Tick name="committed" label="The group reads only committed records" isOn />
     </Dialog>
   );
 }

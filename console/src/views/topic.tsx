@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic as Described } from "../../gen/admin_pb.js";
-import { admin } from "../api.js";
+import { admin, checkItem } from "../api.js";
 import { count } from "../format.js";
 import { useLoad } from "../load.js";
 import { readOnlyFinding } from "../mirror.js";
@@ -29,7 +29,7 @@ const TABS = ["Messages", "Delayed", "Partitions", "Groups", "Queues", "Rates", 
 function DeleteDialog({ name, close }: Closable & { name: string }): JSX.Element {
   const [typed, setTyped] = useState<string>();
   const remove = async (): Promise<string> => {
-    await admin.deleteTopics({ names: [name] });
+    checkItem(await admin.deleteTopics({ names: [name] }));
     location.assign(href(["topics"]));
     return `Deleted the topic ${name}.`;
   };

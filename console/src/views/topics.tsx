@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { TopicListing } from "../../gen/admin_pb.js";
-import { admin } from "../api.js";
+import { admin, checkItem } from "../api.js";
 import { count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
 import { onTopic, useMay } from "../rights.js";
@@ -16,7 +16,7 @@ import { useTopicUsage } from "../usage.js";
 import { DelayedTopics } from "./delayed.js";
 import { Rate, Size, UsageGaps } from "./figures.js";
 import { useMirrorsByTopic } from "./mirrors.js";
-import { settingText, settingValue } from "./settings.js";
+import { durationValue, settingText } from "./settings.js";
 
 const PAGE_SIZE = 50;
 /** Stands for the name of a new topic until the user has typed one. */
@@ -25,7 +25,7 @@ const UNUSED_NAME = "new-topic-of-the-console";
 /** The topic that the dialog's fields describe. Empty fields leave the choice to the cluster. */
 function newTopic(values: Values) {
   const number = (text?: string): number | undefined => (text ? Number(text) : undefined);
-  const named = Object.entries({ "retention.ms": settingValue(values.retention), "cleanup.policy": values.cleanup });
+  const named = Object.entries({ "retention.ms": durationValue(values.retention), "cleanup.policy": values.cleanup });
   const configs = [...named.filter((pair): pair is [string, string] => !!pair[1]), ...parsePairs(values.more, "=")];
   const [partitions, replicationFactor] = [number(values.partitions), number(values.replicas)];
   return { name: values.name?.trim() ?? "", partitions, replicationFactor, configs: Object.fromEntries(configs) };
@@ -49,7 +49,7 @@ function CreateDialog({ close }: Closable): JSX.Element {
   );
   const create = async (final: Values): Promise<string> => {
     const topic = newTopic(final);
-    await admin.createTopics({ topics: [topic] });
+    checkItem(await admin.createTopics({ topics: [topic] }));
     location.assign(href(["topics", topic.name]));
     return `Created the topic ${topic.name}.`;
   };

@@ -2,13 +2,13 @@
 import type { JSX } from "preact";
 import { AccessOperation, ResourceType } from "../../gen/access_pb.js";
 import { type TransactionDescription, TransactionState } from "../../gen/transaction_pb.js";
-import { transactions } from "../api.js";
+import { failedItems, transactions } from "../api.js";
 import { count, duration, plural } from "../format.js";
 import { useLoad } from "../load.js";
 import { href } from "../route.js";
 import { FilteredEmpty } from "../ui/filtered.js";
 import { Action, type Closable, Dialog } from "../ui/form.js";
-import { Ago, Badge, Banner, Loaded, Name, Page } from "../ui/parts.js";
+import { Ago, Badge, Banner, FailedItems, Loaded, Name, Page } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 /** Only this many are described: the oldest. */
@@ -78,7 +78,8 @@ export function Transactions(): JSX.Element {
     const transactionalIds = oldest.slice(0, MAX_SHOWN).map((one) => one.transactionalId);
     const described =
       oldest.length > 0 ? (await transactions.describeTransactions({ transactionalIds }, call)).transactions : [];
-    return { listed, rows: described.filter((one) => STATES.has(one.state)) };
+    const failed = failedItems(described, (one) => `Transaction ${one.transactionalId}`);
+    return { listed, failed, rows: described.filter((one) => STATES.has(one.state)) };
   });
   const empty = (
     <FilteredEmpty by="TRANSACTIONAL_ID" title="No transaction is open.">
@@ -88,7 +89,7 @@ export function Transactions(): JSX.Element {
   return (
     <Page title="Open transactions">
       <Loaded from={found}>
-        {({ listed, rows }) => (
+        {({ listed, failed, rows }) => (
           <>
             {listed.missingShards.length > 0 && (
               <Banner
@@ -104,13 +105,14 @@ export function Transactions(): JSX.Element {
                 next="thalweg transaction list shows all."
               />
             )}
+            <FailedItems items={failed} />
             <div class="card">
               <Table
                 label="List of transactions"
                 rows={rows}
                 columns={COLUMNS}
                 keyOf={(row) => row.transactionalId}
-                empty={empty}
+                empty={failed.length === 0 && empty}
               />
             </div>
           </>

@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import type { UserDescription } from "../../gen/access_pb.js";
 import { access } from "../api.js";
+import { plural } from "../format.js";
 import { useLoad } from "../load.js";
 import { MANAGE_ACCESS, principalOf } from "../rights.js";
 import { type Closable, Dialog, Field, Tick, useActions, type Values } from "../ui/form.js";
@@ -96,13 +97,16 @@ function RolesDialog({ user: { principal, roles }, onDone, close }: UserProps): 
 
 function DeleteDialog({ user: { principal }, onDone, close }: UserProps): JSX.Element {
   const remove = async (): Promise<string> => {
+    // The tokens go first, so that the user stays in the list and can be deleted again after a failure.
+    const tokens = (await access.listTokens({ principal })).tokens.filter((token) => !token.isLogin);
+    for (const { id } of tokens) await access.deleteToken({ id });
     await access.deleteUser({ principal });
     onDone();
-    return `Deleted the password of ${principal}.`;
+    return `Deleted the password and ${plural(tokens.length, "token")} of ${principal}.`;
   };
   return (
     <Dialog title={`Delete ${principal}`} submit="Delete" isDangerous onSubmit={remove} close={close}>
-      <p>The user loses its password, and its logins end. Its other tokens, its roles and its rules stay.</p>
+      <p>The user loses its password and its tokens, and its logins end. Its roles and its rules stay.</p>
     </Dialog>
   );
 }

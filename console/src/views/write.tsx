@@ -6,7 +6,7 @@ import type { Topic } from "../../gen/admin_pb.js";
 import type { DecodedData } from "../../gen/schema_pb.js";
 import { producer } from "../api.js";
 import { writeOptions } from "../delay.js";
-import { type HeaderDraft, recordDraft, recordOf, typed } from "../draft.js";
+import { type HeaderDraft, hasBytes, recordDraft, recordOf, typed } from "../draft.js";
 import { plural } from "../format.js";
 import { isCommitted, type Row } from "../reader.js";
 import { onTopic } from "../rights.js";
@@ -87,6 +87,10 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
     const decoded = original?.decoded?.[part];
     return decoded?.json ? decoded : undefined;
   };
+  const isKeyUnchanged = ({ record }: Row): boolean =>
+    hasBytes(draft.key, encodingOf("key") === "none" ? record.key : toBytes(originOf("key")?.json ?? ""));
+  // A copy with another key belongs in that key's partition.
+  const keepsKey = !original || isKeyUnchanged(original);
   const choose = (part: Part, encoding: Encoding): void => {
     const json = originOf(part)?.json;
     const isJsonWanted = encoding !== "none";
@@ -126,12 +130,13 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
         <BytesField label="Key" draft={draft.key} onChange={(key) => setDraft({ ...draft, key })} />
         <Field label="Partition" hint={`The topic has ${plural(topic.partitions.length, "partition")}.`}>
           <input
+            key={keepsKey}
             name="partition"
             type="number"
             min={0}
             max={topic.partitions.length - 1}
             placeholder="By the key"
-            defaultValue={original?.partition}
+            defaultValue={keepsKey ? original?.partition : undefined}
           />
         </Field>
       </div>
