@@ -232,6 +232,36 @@ fn topics_and_brokers_follow_their_resources() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn partitions_are_added_to_a_topic_with_keys_only_with_consent() {
+    let kubernetes = Kubernetes::start();
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start();
+    let mut operator = kubernetes.operator(folder.path(), &[]);
+    operator.start();
+    let events = resource("topics", TOPIC);
+    let apply = |mut spec: Value, reason: &str| {
+        spec["bootstrap"] = json!([dev.addr().to_string()]);
+        kubernetes
+            .api
+            .put(&events, json!({"apiVersion": "thalweg.io/v1alpha1", "kind": "Topic", "spec": spec}));
+        kubernetes.await_reason(&events, reason)["message"].to_string()
+    };
+    let described = || dev.cli(&["topic", "describe", TOPIC]).run().ok().text();
+    let config = json!({"cleanup.policy": "compact"});
+    apply(json!({"partitions": 2, "config": config}), "InSync");
+    dev.cli(&["produce", TOPIC, "--key", "k"]).input("v\n").run().ok();
+
+    let message = apply(json!({"partitions": 3, "config": config}), "ForceRequired");
+    assert!(message.contains("spec.forcePartitions: 3") && message.contains("tombstone"), "{message}");
+    assert!(described().contains("PartitionCount: 2"));
+    apply(json!({"partitions": 3, "forcePartitions": 3, "config": config}), "InSync");
+    apply(json!({"partitions": 4, "forcePartitions": 3, "config": config}), "ForceRequired");
+    assert!(described().contains("PartitionCount: 3"));
+    operator.stop();
+}
+
+#[test]
 fn a_user_has_a_token_and_rights_until_its_resource_is_deleted() {
     let kubernetes = Kubernetes::start();
     let folder = tempfile::tempdir().unwrap();

@@ -150,10 +150,15 @@ pub trait ClusterApi: Clone + Send + Sync + 'static {
     fn topic(&self, name: &str) -> impl Future<Output = Result<Option<TopicView>, CallError>> + Send;
     /// Creates a topic.
     fn create_topic(&self, topic: NewTopic) -> impl Future<Output = Result<(), CallError>> + Send;
-    /// The queues that read a topic with order by key.
-    fn ordered_queues(&self, topic: &str) -> impl Future<Output = Result<Vec<String>, CallError>> + Send;
-    /// Increases the number of partitions to `total`.
-    fn grow_topic(&self, name: &str, total: i32) -> impl Future<Output = Result<(), CallError>> + Send;
+    /// Fails with `ForceRequired` if more partitions would break something. Changes nothing.
+    fn check_growth(&self, name: &str, total: i32) -> impl Future<Output = Result<(), CallError>> + Send;
+    /// Increases the number of partitions to `total`. With `force`, also if that breaks something.
+    fn grow_topic(
+        &self,
+        name: &str,
+        total: i32,
+        force: bool,
+    ) -> impl Future<Output = Result<(), CallError>> + Send;
     /// Sets some configuration keys of a topic and resets others to their default.
     fn configure_topic(
         &self,
@@ -291,12 +296,14 @@ impl ClusterApi for SdkLink {
         Ok(self.admin.create_topic(topic).await.map(drop)?)
     }
 
-    async fn ordered_queues(&self, topic: &str) -> Result<Vec<String>, CallError> {
-        Ok(self.admin.ordered_queues(topic).await?)
+    async fn check_growth(&self, name: &str, total: i32) -> Result<(), CallError> {
+        let request = proto::CreatePartitionsRequest { validate_only: true, ..growth(name, total) };
+        Ok(self.admin.create_partitions_with(request).await.map(drop)?)
     }
 
-    async fn grow_topic(&self, name: &str, total: i32) -> Result<(), CallError> {
-        Ok(self.admin.create_partitions(name, total).await.map(drop)?)
+    async fn grow_topic(&self, name: &str, total: i32, force: bool) -> Result<(), CallError> {
+        let request = proto::CreatePartitionsRequest { force, ..growth(name, total) };
+        Ok(self.admin.create_partitions_with(request).await.map(drop)?)
     }
 
     async fn configure_topic(
@@ -386,6 +393,10 @@ impl ClusterApi for SdkLink {
         // The id is well-formed, so only an unknown token is an invalid request.
         unless(self.admin.delete_token(id).await, ErrorCode::InvalidRequest)
     }
+}
+
+fn growth(topic: &str, total_partitions: i32) -> proto::CreatePartitionsRequest {
+    proto::CreatePartitionsRequest { topic: topic.to_owned(), total_partitions, ..Default::default() }
 }
 
 fn unless(outcome: Result<(), ClientError>, gone: ErrorCode) -> Result<(), CallError> {

@@ -122,11 +122,16 @@ pub struct TopicSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9._-]+$"))]
     pub topic_name: Option<String>,
-    /// How many partitions. More can be asked for later, and move keys to other partitions; fewer cannot.
-    /// Default: the cluster's, and then whatever the topic has.
+    /// How many partitions. More can be asked for later; fewer cannot. Default: the cluster's, and then
+    /// whatever the topic has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000))]
     pub partitions: Option<i32>,
+    /// Consent to adding partitions although that moves keys to other partitions, and breaks what the reason
+    /// ForceRequired names. It counts only while it equals partitions, so it does not cover a later change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10_000))]
+    pub force_partitions: Option<i32>,
     /// How many brokers hold each partition. Does not change. Default: the cluster's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000))]

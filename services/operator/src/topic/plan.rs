@@ -240,6 +240,7 @@ mod tests {
         DesiredTopic {
             name: "t".to_owned(),
             partitions: Some(6),
+            forces_partitions: false,
             replication_factor: Some(3),
             configs: BTreeMap::from([("retention.ms".to_owned(), "1000".to_owned())]),
             deletion_policy: DeletionPolicy::Retain,

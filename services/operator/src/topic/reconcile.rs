@@ -16,14 +16,11 @@ use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::sync::Arc;
-use std::time::Duration;
 use thalweg_client::NewTopic;
 use thalweg_core::ErrorCode;
 
 /// Maximum number of pending changes in a status.
 const MAX_PENDING: usize = 50;
-/// How long to look for queues. Partitions can be added also while no coordinator answers.
-const QUEUE_SEARCH_LIMIT: Duration = Duration::from_secs(3);
 
 /// Brings a topic to the requested state, or explains in the resource's status why that is not possible.
 pub async fn reconcile<C: Connect>(
@@ -152,8 +149,10 @@ async fn sync_topic<C: Connect>(
         }
         Plan::DryRun => {
             let mut message = format!("{} changes would be made: see status.pendingChanges", changes.len());
-            if let Some(warning) = key_order_warning(&link, &wanted.name, &changes).await {
-                message = format!("{message}; {warning}");
+            if let Some(total) = new_total(&changes)
+                && let Err(error) = link.check_growth(&wanted.name, total).await
+            {
+                message = format!("{message}; {}", explanation(wanted, &error));
             }
             let refusal = StatusReason::new("DryRun", message);
             Ok(StatusUpdate { pending, ..StatusUpdate::refused(refusal) })
@@ -165,9 +164,6 @@ async fn sync_topic<C: Connect>(
             Ok(StatusUpdate::in_sync(&wanted.name, found.as_ref()))
         }
         plan => {
-            if let Some(warning) = key_order_warning(&link, &wanted.name, &changes).await {
-                tracing::warn!(topic = wanted.name, cluster = cluster.id, "{warning}");
-            }
             match apply(&link, wanted, &plan).await {
                 Ok(()) => {}
                 // Somebody else created the topic meanwhile, or the answer to an earlier attempt was lost.
@@ -179,7 +175,10 @@ async fn sync_topic<C: Connect>(
                     Some(code) if !error.retriable => {
                         return Ok(StatusUpdate {
                             pending,
-                            ..StatusUpdate::refused(StatusReason::from_code(code, &error.message))
+                            ..StatusUpdate::refused(StatusReason::from_code(
+                                code,
+                                &explanation(wanted, &error),
+                            ))
                         });
                     }
                     _ => return Err(error),
@@ -199,16 +198,22 @@ async fn sync_topic<C: Connect>(
     }
 }
 
-/// A warning if the changes add partitions to a topic that queues read with order by key.
-async fn key_order_warning<T: ClusterApi>(link: &T, topic: &str, changes: &[Change]) -> Option<String> {
-    if !changes.iter().any(|change| matches!(change, Change::Partitions { .. })) {
-        return None;
+/// The number of partitions after the changes, if they add some.
+fn new_total(changes: &[Change]) -> Option<i32> {
+    changes.iter().find_map(|change| match change {
+        Change::Partitions { to, .. } => Some(*to),
+        _ => None,
+    })
+}
+
+/// The message for a change that the cluster refuses. The remedy comes first, because a long message is cut.
+fn explanation(wanted: &DesiredTopic, error: &CallError) -> String {
+    match wanted.partitions {
+        Some(total) if error.code == Some(ErrorCode::ForceRequired) => {
+            format!("adding partitions needs spec.forcePartitions: {total}, because {error}")
+        }
+        _ => error.to_string(),
     }
-    let Ok(Ok(queues)) = tokio::time::timeout(QUEUE_SEARCH_LIMIT, link.ordered_queues(topic)).await else {
-        return Some("could not check whether a queue reads the topic with order by key".to_owned());
-    };
-    let queues = queues.join(", ");
-    (!queues.is_empty()).then(|| format!("new partitions break the order by key of these queues: {queues}"))
 }
 
 fn alive(cluster: &ClusterView) -> usize {
@@ -225,11 +230,15 @@ async fn apply<T: ClusterApi>(link: &T, wanted: &DesiredTopic, plan: &Plan) -> R
             link.create_topic(topic).await
         }
         Plan::Alter { set, unset, grow } => {
+            // If the partitions are refused, the configuration must not change either.
+            if let Some(total) = grow.filter(|_| !wanted.forces_partitions) {
+                link.check_growth(&wanted.name, total).await?;
+            }
             if !set.is_empty() || !unset.is_empty() {
                 link.configure_topic(&wanted.name, set.clone(), unset.clone()).await?;
             }
             match grow {
-                Some(total) => link.grow_topic(&wanted.name, *total).await,
+                Some(total) => link.grow_topic(&wanted.name, *total, wanted.forces_partitions).await,
                 None => Ok(()),
             }
         }

@@ -21,6 +21,8 @@ pub struct DesiredTopic {
     pub name: String,
     /// The number of partitions, if given.
     pub partitions: Option<i32>,
+    /// Whether the topic may grow to that number although records depend on the partition of their key.
+    pub forces_partitions: bool,
     /// The replication factor, if given.
     pub replication_factor: Option<i32>,
     /// The configuration overrides.
@@ -63,6 +65,7 @@ pub fn validate(topic: &Topic) -> Result<DesiredTopic, StatusReason> {
     Ok(DesiredTopic {
         name,
         partitions: spec.partitions,
+        forces_partitions: spec.force_partitions.is_some() && spec.force_partitions == spec.partitions,
         replication_factor: spec.replication_factor,
         configs: spec.config.iter().map(|(key, value)| (key.clone(), normalized(key, value))).collect(),
         deletion_policy: spec.deletion_policy,
@@ -128,6 +131,7 @@ mod tests {
             bootstrap: None,
             topic_name: None,
             partitions: Some(3),
+            force_partitions: None,
             replication_factor: None,
             config: BTreeMap::new(),
             deletion_policy: DeletionPolicy::Retain,

@@ -71,7 +71,9 @@ pub fn decide(
 /// The changes between what the cluster knows and the requested user.
 pub(super) fn changes(wanted: &DesiredUser, given: &Given, found: &UserView) -> Result<Plan, StatusReason> {
     let who = &wanted.principal;
-    let given_rules = rules(who, &given.permissions).unwrap_or_default();
+    // One at a time, so that a permission that is no longer valid does not keep the others from being revoked.
+    let given_rules: BTreeSet<AccessRule> =
+        given.permissions.chunks(1).flat_map(|one| rules(who, one).unwrap_or_default()).collect();
     let given_roles: BTreeSet<Principal> =
         given.roles.iter().filter_map(|name| Principal::role(name).ok()).collect();
     let no_quota = Quota::unlimited(who.clone());

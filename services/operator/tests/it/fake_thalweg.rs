@@ -15,8 +15,8 @@ pub struct State {
     pub view: ClusterView,
     pub topics: BTreeMap<String, TopicView>,
     pub users: BTreeMap<Principal, UserView>,
-    /// The queues that read every topic with order by key.
-    pub ordered_queues: Vec<String>,
+    /// Whether every topic has records that depend on the partition of their key.
+    pub has_keys: bool,
     pub moving: usize,
     pub largest_factor: i32,
     /// What `drain` returns instead of the broker's number of replicas.
@@ -188,11 +188,14 @@ impl ClusterApi for FakeThalweg {
         Ok(())
     }
 
-    async fn ordered_queues(&self, _: &str) -> Result<Vec<String>, CallError> {
-        Ok(self.lock().ordered_queues.clone())
+    async fn check_growth(&self, _: &str, _: i32) -> Result<(), CallError> {
+        if self.up()?.has_keys { Err(refused(ErrorCode::ForceRequired)) } else { Ok(()) }
     }
 
-    async fn grow_topic(&self, name: &str, total: i32) -> Result<(), CallError> {
+    async fn grow_topic(&self, name: &str, total: i32, force: bool) -> Result<(), CallError> {
+        if !force {
+            self.check_growth(name, total).await?;
+        }
         let mut state = self.change(format!("grow {name} to {total}"))?;
         state.topics.get_mut(name).ok_or_else(|| refused(ErrorCode::UnknownTopic))?.partitions = total;
         Ok(())

@@ -291,15 +291,25 @@ async fn a_concurrent_change_is_only_a_conflict() {
 }
 
 #[tokio::test]
-async fn a_dry_run_warns_that_new_partitions_break_the_order_by_key() {
+async fn partitions_that_move_keys_need_a_consent_for_that_number() {
     let bench = bench().await;
-    bench.thalweg.lock().ordered_queues = vec!["accounts".to_owned()];
+    bench.thalweg.lock().has_keys = true;
     bench.put_topic("events", json!({"partitions": 3}));
     bench.topic("events").await.unwrap();
-    bench.put_topic("events", json!({"partitions": 4, "dryRun": true}));
-    bench.topic("events").await.unwrap();
-    let message = status(&bench, "events")["conditions"][0]["message"].to_string();
-    assert!(message.contains("break the order by key of these queues: accounts"), "{message}");
+    bench.thalweg.take_calls();
+    for (spec, reason, calls) in [
+        (json!({"partitions": 4, "dryRun": true}), "DryRun", &[][..]),
+        (json!({"partitions": 4, "config": {"retention.ms": 1000}}), "ForceRequired", &[]),
+        (json!({"partitions": 4, "forcePartitions": 4}), "InSync", &["grow events to 4"]),
+        (json!({"partitions": 5, "forcePartitions": 4}), "ForceRequired", &[]),
+    ] {
+        let remedy = format!("spec.forcePartitions: {}", spec["partitions"]);
+        bench.put_topic("events", spec);
+        assert_eq!(status_and_reason(&bench.topic("events").await.unwrap().unwrap()).1, reason);
+        assert_eq!(bench.thalweg.take_calls(), calls);
+        let message = status(&bench, "events")["conditions"][0]["message"].to_string();
+        assert_eq!(message.contains(&remedy), calls.is_empty(), "{message}");
+    }
 }
 
 #[tokio::test]
