@@ -82,8 +82,8 @@ async fn records_look_as_in_the_command_line_and_can_be_written_again() {
     let (mut dev, web) = start().await;
     let written = web.call("POST /topics/t/records?partition=1&key=%FFk&header=a:b+c", &[], b"\xfe\n").await;
     assert_eq!(written.json(), json!({"written": 1, "records": [{"partition": 1, "offset": 0}]}));
-    let lines = "{\"value\":\"grün\",\"partition\":1,\"timestamp\":5}\r\n\n{\"value\":null,\"partition\":1}";
-    assert_eq!(web.call("POST /topics/t/records", &[JSON_LINES], lines).await.json()["written"], 2);
+    let lines = "{\"value\":\"grün\",\"partition\":1,\"timestamp\":1798825001000}\r\n\n{\"value\":null,\"partition\":1}";
+    assert_eq!(web.call("POST /topics/t/records?input=json", &[], lines).await.json()["written"], 2);
     dev.kill();
     dev.restart();
     let read = web.call("GET /topics/t/records", &[], "").await.body;
@@ -92,7 +92,10 @@ async fn records_look_as_in_the_command_line_and_can_be_written_again() {
     assert_eq!((str::from_utf8(&read).unwrap(), printed.lines().count()), (printed.as_str(), 3));
 
     assert_eq!(web.call("PUT /topics/copy?partitions=2", &[], "").await.status, 201);
-    assert_eq!(web.call("POST /topics/copy/records?keep_partitions", &[JSON_LINES], &read).await.status, 200);
+    assert_eq!(
+        web.call("POST /topics/copy/records?input=json&keep_partitions", &[JSON_LINES], &read).await.status,
+        200
+    );
     let copy = web.call("GET /topics/copy/records", &[], "").await.body;
     assert_eq!(String::from_utf8(copy).unwrap(), printed.replace(r#""topic":"t""#, r#""topic":"copy""#));
     assert_eq!(web.values("partition=1&from=1&max_records=1").await, ["grün"]);
@@ -109,7 +112,7 @@ async fn records_look_as_in_the_command_line_and_can_be_written_again() {
 async fn a_follower_gets_committed_records_and_the_end_of_the_broker_as_its_last_line() {
     let (mut dev, web) = start().await;
     let mut stream = TcpStream::connect(&web.0).await.unwrap();
-    http::send(&mut stream, "GET /topics/t/records?follow&isolation=read_committed", &[], b"").await.unwrap();
+    http::send(&mut stream, "GET /topics/t/records?follow", &[], b"").await.unwrap();
     let mut lines = BufReader::new(stream).lines();
     let mut next = async || within("a line", lines.next_line()).await.unwrap().unwrap();
     while !next().await.is_empty() {}
@@ -118,7 +121,8 @@ async fn a_follower_gets_committed_records_and_the_end_of_the_broker_as_its_last
     producer.abort().await.unwrap();
     web.call("POST /topics/t/records?partition=0", &[], "one").await;
     assert_eq!(serde_json::from_str::<Value>(&next().await).unwrap()["value"], "one");
-    assert_eq!(web.values("").await, ["aborted", "one"]);
+    assert_eq!(web.values("").await, ["one"]);
+    assert_eq!(web.values("isolation=read_uncommitted").await, ["aborted", "one"]);
     dev.stop();
     assert_eq!(serde_json::from_str::<Value>(&next().await).unwrap()["error"]["code"], "SHUTTING_DOWN");
 }
@@ -131,6 +135,9 @@ async fn errors_have_a_status_a_code_and_a_remedy() {
         ("GET /topics/missing/records", "a: b", "", 404, "UNKNOWN_TOPIC"),
         ("GET /topics/missing/records?follow", "a: b", "", 404, "UNKNOWN_TOPIC"),
         ("GET /topics/t/records?from=9&partition=0", "a: b", "", 400, "OFFSET_OUT_OF_RANGE"),
+        ("GET /topics/t/records?heartbeat=30", "a: b", "", 400, "INVALID_REQUEST"),
+        ("POST /topics/t/records?deliver_at=1798825001", "a: b", "v", 400, "INVALID_REQUEST"),
+        ("POST /topics/t/records", "ce-id: 1", "v", 400, "INVALID_REQUEST"),
         ("GET /topics/t/records?form=1", "a: b", "", 400, "INVALID_REQUEST"),
         ("POST /topics/missing/records", "a: b", "v", 404, "UNKNOWN_TOPIC"),
         ("POST /topics/t/records?partition=2", "a: b", "v", 404, "UNKNOWN_PARTITION"),
@@ -175,14 +182,15 @@ async fn a_write_that_fails_in_one_partition_is_not_answered_with_200() {
             format!("{line}\n")
         };
         let answer = web
-            .call("POST /topics/t/records", &[JSON_LINES], line(first, "fits") + &line(second, &large))
+            .call("POST /topics/t/records?input=json", &[], line(first, "fits") + &line(second, &large))
             .await;
         let json = answer.json();
         assert_eq!((answer.status, &json["records"][1]), (413, &Value::Null), "{json}");
+        let failed = &json["failed"][0];
+        assert_eq!((&failed["code"], &failed["line"]), (&json!("MESSAGE_TOO_LARGE"), &json!(2)), "{json}");
+        assert_eq!((&failed["records"], &json["written"]), (&json!([1]), &json!(1)), "{json}");
         let stored = web.values("").await.len();
-        let offset = json["records"][0]["offset"].as_u64();
-        assert_eq!(json["written"], u64::from(offset.is_some()));
-        assert!(offset.is_none_or(|offset| offset < stored as u64));
+        assert!(json["records"][0]["offset"].as_u64().unwrap() < stored as u64);
     }
 }
 
@@ -308,7 +316,7 @@ async fn one_broker_answers_for_all_also_while_another_is_down() {
     let lines = (0..3)
         .map(|partition| format!("{}\n", json!({"partition": partition, "value": "v"})))
         .collect::<String>();
-    assert_eq!(web.call("POST /topics/t/records", &[JSON_LINES], &lines).await.json()["written"], 3);
+    assert_eq!(web.call("POST /topics/t/records?input=json", &[], &lines).await.json()["written"], 3);
     let usage: Value =
         serde_json::from_str(&cluster.cli(&["topic", "usage", "-o", "json"]).run().ok().text()).unwrap();
     assert_eq!((&usage[0]["offsets"], &usage[0]["records_in_per_second"]), (&json!(3), &json!(0)));
@@ -318,20 +326,32 @@ async fn one_broker_answers_for_all_also_while_another_is_down() {
     cluster
         .await_topic("t", "a partition is offline", |partitions| partitions.iter().any(|one| one.leader < 0));
     assert_eq!(cluster.cli_at(3, &["topic", "list", "--unhealthy"]).run().ok().text(), "t\n");
-    let answer = web.call("POST /topics/t/records", &[JSON_LINES], &lines).await;
+    let answer = web.call("POST /topics/t/records?input=json", &[], &lines).await;
     let json = answer.json();
     assert_eq!(
         (answer.status, &json["written"], &json["error"]["retriable"]),
         (503, &json!(2), &json!(true)),
         "{json}"
     );
+    assert_eq!(json["failed"][0]["records"].as_array().unwrap().len(), 1, "{json}");
+    // A record that can never be written does not make a log shipper drop one that can be written later.
+    let large = "x".repeat(2 << 20);
+    let lines = String::from_iter((0..3).map(|partition| {
+        let is_offline = json["records"][partition].is_null();
+        format!("{}\n", json!({"partition": partition, "value": if is_offline { "v" } else { &large }}))
+    }));
+    let answer = web.call("POST /topics/t/records?input=json", &[], &lines).await;
+    assert_eq!((answer.status, answer.json()["failed"].as_array().unwrap().len()), (503, 3));
 
     // Records without a key avoid the offline partition, and its figures are unknown.
     for _ in 0..20 {
         assert_eq!(web.call("POST /topics/t/records", &[], "event").await.status, 200);
     }
-    cluster.cli_at(3, &["produce", "t", "--batch-size", "70"]).input("event\n".repeat(50)).run().ok();
-    let states = web.call("GET /topics/t", &[], "").await.json()["partition_states"].take();
+    cluster.cli_at(3, &["produce", "t", "--batch-size", "70B"]).input("event\n".repeat(50)).run().ok();
+    let described = web.call("GET /topics/t", &[], "").await;
+    let states = described.json()["partition_states"].take();
+    let failed = states.as_array().unwrap().iter().filter(|state| state["error"]["retriable"] == true);
+    assert_eq!((described.status, failed.count()), (503, 1), "{states}");
     let ends =
         Vec::from_iter(states.as_array().unwrap().iter().filter_map(|state| state["next_offset"].as_i64()));
     assert_eq!((ends.len(), ends.iter().sum::<i64>()), (2, 74), "{states}");
@@ -340,7 +360,9 @@ async fn one_broker_answers_for_all_also_while_another_is_down() {
     let ranges = (0..3).map(|partition| v1::SearchRange { partition, ..Default::default() }).collect();
     let search =
         v1::SearchRequest { topic: "t".into(), ranges, filter: "value=v".into(), ..Default::default() };
-    let found: v1::SearchResponse = web.grpc("ConsumerService/Search", &[], search).await.unwrap();
+    assert!(web.grpc::<v1::SearchResponse>("ConsumerService/Search", &[], search.clone()).await.is_err());
+    let found: v1::SearchResponse =
+        web.grpc("ConsumerService/Search", &["thalweg-item-errors: in-response"], search).await.unwrap();
     let mut outcomes =
         Vec::from_iter(found.results.iter().map(|result| (result.error.is_some(), result.records.len())));
     outcomes.sort_unstable();
@@ -368,8 +390,10 @@ async fn an_allowed_page_may_use_the_api_but_not_the_login() {
     let shop = [
         "origin: https://shop.example",
         "sec-fetch-site: cross-site",
-        "access-control-request-headers: authorization",
+        "access-control-request-headers: authorization, thalweg-item-errors",
     ];
+    let preflight = web.call("OPTIONS /thalweg.v1.ProducerService/Produce", &shop, "").await;
+    assert_eq!(preflight.header("access-control-allow-headers"), Some("authorization, thalweg-item-errors"));
     for (line, status) in [
         ("OPTIONS /topics/t/records", 204),
         ("POST /topics/t/records", 200),

@@ -57,9 +57,14 @@ async fn a_repeat_gets_the_first_position_and_is_not_stored() {
     assert!(post(&web, "transactions/records", "aborted too", "").await[0]["offset"].as_i64() > Some(6));
     assert_eq!(post(&web, "headers/records", "a", "").await, repeat_of(0));
 
-    let growth = CreatePartitionsRequest { topic: "hooks".into(), total_partitions: 9, ..Default::default() };
+    let growth = CreatePartitionsRequest {
+        topic: "hooks".into(),
+        total_partitions: 9,
+        force: true,
+        ..Default::default()
+    };
     let grown = Api::connect(&dev).await.admin.create_partitions(growth).await.unwrap();
-    assert!(grown.get_ref().warnings[0].contains("message ids"));
+    assert!(grown.get_ref().warnings.iter().any(|warning| warning.contains("message id")));
     await_log(&dev, "message ids select other partitions");
 }
 
@@ -170,7 +175,7 @@ async fn no_header_is_ignored_silently(web: &Web) {
     for (query, header) in [("", "thalweg-delay: 1h"), ("delay=1h&header=thalweg-delay-id:a", "accept: */*")]
     {
         let response = web.call(&format!("POST /topics/headers/records?{query}"), &[header], "").await;
-        assert!(response.json()["warning"].as_str().unwrap().contains("has no effect"));
+        assert!(response.json()["error"]["message"].as_str().unwrap().contains("has no effect"));
     }
 }
 

@@ -5,6 +5,7 @@ use crate::text::Text;
 use crate::{Condition, MAX_BYTES, Part, Test};
 
 const AND: &str = " AND ";
+const OR: &str = " OR ";
 /// The most conditions of a filter.
 const MAX_CONDITIONS: usize = 16;
 /// The most names in the path to a field.
@@ -36,7 +37,7 @@ fn condition(rest: &mut &str) -> Result<(Part, Test), String> {
         }
         if let Some(text) = after.strip_prefix(':') {
             *rest = text.trim_start_matches(|sign| sign == ' ' && !text.starts_with(AND));
-            return Ok((part, Test::Contains(Text::new(until_and(rest)).into())));
+            return Ok((part, Test::Contains(Text::new(until_and(rest)?).into())));
         }
         let operator =
             OPERATORS.iter().find_map(|(sign, holds)| Some((after.trim_start().strip_prefix(sign)?, holds)));
@@ -44,12 +45,12 @@ fn condition(rest: &mut &str) -> Result<(Part, Test), String> {
             *rest = operand;
             let comparison = match quoted_operand(rest)? {
                 Some(text) => Comparison::with_text(*holds, text),
-                None => Comparison::with_word(*holds, until_and(rest).trim()),
+                None => Comparison::with_word(*holds, until_and(rest)?.trim()),
             };
             return Ok((part, Test::Compare(comparison)));
         }
     }
-    Ok((Part::Any, Test::Contains(Text::new(until_and(rest)).into())))
+    Ok((Part::Any, Test::Contains(Text::new(until_and(rest)?).into())))
 }
 
 /// Takes the name of a part, such as `value.customer.id`.
@@ -97,15 +98,22 @@ fn quoted_operand(rest: &mut &str) -> Result<Option<String>, String> {
         return Ok(None);
     }
     let text = quoted(rest).ok_or("a text in quotes must be a string of JSON, with \\\" for a quote")?;
-    match until_and(rest).trim() {
+    match until_and(rest)?.trim() {
         "" => Ok(Some(text)),
         more => Err(format!("write AND between the text in quotes and {more}")),
     }
 }
 
-/// Takes the text up to the next `AND`, and that too.
-fn until_and<'a>(rest: &mut &'a str) -> &'a str {
+/// Takes the text up to the next `AND`, and that too. An `OR` is refused, because it would count as part of the text.
+fn until_and<'a>(rest: &mut &'a str) -> Result<&'a str, String> {
     let (text, after) = rest.split_once(AND).unwrap_or((rest, ""));
+    if text.contains(OR) {
+        return Err(
+            "a filter has no OR; search for each alternative separately. To find the word, write it in \
+            lowercase, or put the operand of a comparison in quotes"
+                .to_owned(),
+        );
+    }
     *rest = after;
-    text
+    Ok(text)
 }

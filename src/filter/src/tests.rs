@@ -217,3 +217,15 @@ fn a_decoded_key_has_the_type_of_its_json() {
     assert!(matches!(judge("7", "key<a"), Verdict::Open(_)));
     assert!(matches!(judge(r#"{"id":7}"#, "key=7"), Verdict::Open(_)));
 }
+
+#[test]
+fn or_is_refused_unless_it_is_in_quotes() {
+    for filter in ["key=a OR key=b", "a OR b", "value:a OR b", r#"key="a" OR key="b""#] {
+        assert!(filter.parse::<Filter>().is_err_and(|why| why.to_string().contains("no OR")), "{filter}");
+    }
+    for filter in [r#"key="a OR b""#, "a or b"] {
+        let verdict =
+            filter.parse::<Filter>().unwrap().judge((Some(b"a OR b"), None), None, std::iter::empty);
+        assert_eq!(verdict, Verdict::Match, "{filter}");
+    }
+}

@@ -1,10 +1,10 @@
 //! The dead records of a queue: lists, shows, retries, redrives and discards them.
 
 use crate::error::HttpError;
-use crate::json_response;
 use crate::query::Query;
 use crate::queues::queues;
 use crate::upstream::Upstream;
+use crate::{items_response, json_response};
 use http::{Response, StatusCode};
 use serde_json::json;
 use thalweg_json::{dead_range_json, dead_record_json, redrive_json, retry_json};
@@ -110,18 +110,24 @@ pub(crate) async fn redrive(
     let mut request =
         v1::RedriveDeadLettersRequest { group_id, topic, partition, offset, include_unknown, resume: None };
     let mut total = v1::RedriveDeadLettersResponse::default();
-    let mut failure = None;
+    let mut failures = Vec::new();
     loop {
-        let step = queues(upstream.clone()).redrive_dead_letters(request.clone()).await?.into_inner();
-        if let Some(letter) = step.refused.iter().find(|letter| !letter.is_unusable) {
-            failure = Some(letter.error.clone().unwrap_or_default());
+        match queues(upstream.clone()).redrive_dead_letters(request.clone()).await {
+            Ok(step) => request.resume = total.add_step(step.into_inner()),
+            Err(status) if request.resume.is_none() => return Err(status.into()),
+            // The caller must also learn what the earlier steps have written.
+            Err(status) => {
+                failures.push(status.into());
+                break;
+            }
         }
-        request.resume = total.add_step(step);
         total.refused.truncate(MAX_LISTED_REFUSALS);
         if request.resume.is_none() {
-            return Ok(crate::items_response(&redrive_json(id, &total), failure.as_ref()));
+            break;
         }
     }
+    failures.extend(total.refused.iter().filter_map(|letter| letter.error.as_ref()).map(HttpError::from));
+    Ok(items_response(redrive_json(id, &total), &failures))
 }
 
 /// Serves `POST /queues/ID/discard`.

@@ -1,11 +1,12 @@
 //! Delayed records: the parameters of a write, and the calls that list, reschedule and cancel them.
 
 use crate::error::HttpError;
-use crate::json_response;
 use crate::query::{Query, parse_time};
 use crate::upstream::Upstream;
-use http::{Response, StatusCode};
+use crate::{items_response, json_response};
+use http::{HeaderMap, Response, StatusCode};
 use serde_json::{Value, json};
+use thalweg_core::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER};
 use thalweg_core::units::{parse_duration, whole_millis};
 use thalweg_json::{delayed_json, delays_json};
 use thalweg_proto::v1;
@@ -13,6 +14,12 @@ use thalweg_proto::v1::delay::Due;
 use thalweg_proto::v1::delay_service_client::DelayServiceClient;
 use thalweg_proto::v1::reschedule_delayed_records_request::Due as NewDue;
 use tonic::body::Body;
+
+/// The record headers of a delay, each with the parameter that does the same.
+const HEADERS: [(&str, &str); 3] =
+    [(AFTER_HEADER, "delay"), (AT_HEADER, "deliver_at"), (ID_HEADER, "delay_id")];
+/// The topic setting with which these headers delay a record.
+const HEADERS_SETTING: &str = "delay.header.enable";
 
 fn delays(upstream: Upstream) -> DelayServiceClient<Upstream> {
     DelayServiceClient::new(upstream).max_decoding_message_size(usize::MAX)
@@ -29,10 +36,64 @@ pub(crate) fn parse(query: &mut Query) -> Result<Option<v1::Delay>, HttpError> {
     }
 }
 
+/// Refuses a delay header that would have no effect: one of the `request` that is not among the headers
+/// `of_records`, or one beside a `delay` from the parameters. Also refuses a delay without a unit.
+pub(crate) fn check_headers(
+    request: &HeaderMap,
+    of_records: &[v1::Header],
+    delay: Option<&v1::Delay>,
+) -> Result<(), HttpError> {
+    for (name, parameter) in HEADERS {
+        let message = match of_records.iter().any(|header| header.key == name) {
+            true if delay.is_some() => format!("the header {name} has no effect with delay or deliver_at"),
+            false if request.contains_key(name) => format!("the request header {name} has no effect"),
+            _ => continue,
+        };
+        return Err(HttpError::invalid(
+            format!("{message}; use the parameter {parameter}"),
+            "remove the header",
+        ));
+    }
+    for header in of_records.iter().filter(|header| header.key == AFTER_HEADER) {
+        parse_duration(&String::from_utf8_lossy(header.value.as_deref().unwrap_or_default())).map_err(
+            |error| HttpError::invalid(format!("the header {AFTER_HEADER}: {error}"), "correct the header"),
+        )?;
+    }
+    Ok(())
+}
+
+/// Refuses a delay among the headers `of_records` if the topic would deliver the records at once.
+pub(crate) async fn check_topic(
+    upstream: Upstream,
+    topic: &str,
+    of_records: &[v1::Header],
+) -> Result<(), HttpError> {
+    let Some(header) = of_records.iter().find(|header| [AFTER_HEADER, AT_HEADER].contains(&&*header.key))
+    else {
+        return Ok(());
+    };
+    let configs = crate::topics::description(upstream, topic).await?.configs;
+    if configs.get(HEADERS_SETTING).is_some_and(|value| value == "true") {
+        return Ok(());
+    }
+    let message =
+        format!("the header {} has no effect without the topic setting {HEADERS_SETTING}", header.key);
+    Err(HttpError::invalid(message, "use the parameter delay or deliver_at"))
+}
+
+/// The response to a change of delayed records. It is an error if the change was `too_late` for some.
+fn change_response(answer: Value, too_late: u64) -> Response<Body> {
+    let failure = (too_late > 0).then(|| {
+        let message = format!("the delivery of {too_late} of the records has begun, so they are not changed");
+        HttpError::refused(StatusCode::CONFLICT, message, "expect these records in the topic")
+    });
+    items_response(answer, failure.as_slice())
+}
+
 /// Takes the parameters `delay` and `deliver_at`.
 fn take_due(query: &mut Query) -> Result<Option<Due>, HttpError> {
     let millis = |text: &str| whole_millis(parse_duration(text).ok()?);
-    let after = query.with("delay", "a time such as 500ms, 10m or 7d", millis)?;
+    let after = query.with("delay", "a duration with a unit, such as 500ms, 10m or 7d", millis)?;
     let expected = "a time like 2026-01-31T12:00:00Z, or milliseconds since 1970";
     let at = query.with("deliver_at", expected, |text| text.parse().ok().or_else(|| parse_time(text)))?;
     if after.is_some() && at.is_some() {
@@ -95,7 +156,7 @@ pub(crate) async fn cancel(
     };
     query.finish()?;
     let counts = delays(upstream).cancel_delayed_records(request).await?.into_inner();
-    Ok(json_response(StatusCode::OK, &json!({"cancelled": counts.cancelled, "too_late": counts.too_late})))
+    Ok(change_response(json!({"cancelled": counts.cancelled, "too_late": counts.too_late}), counts.too_late))
 }
 
 /// Serves `PATCH /topics/NAME/delayed`.
@@ -117,5 +178,5 @@ pub(crate) async fn reschedule(
     let v1::RescheduleDelayedRecordsResponse { rescheduled, too_late, due_ms } =
         delays(upstream).reschedule_delayed_records(request).await?.into_inner();
     let answer = json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms});
-    Ok(json_response(StatusCode::OK, &answer))
+    Ok(change_response(answer, too_late))
 }

@@ -6,7 +6,7 @@ use http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Value, json};
 use thalweg_core::{ErrorCode, Retriable};
-use thalweg_proto::{ApiError, grpc_code};
+use thalweg_proto::{ApiError, grpc_code, v1};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -50,6 +50,31 @@ impl HttpError {
             allowed: Some(allowed),
             ..HttpError::refused(StatusCode::METHOD_NOT_ALLOWED, message, remedy)
         }
+    }
+
+    /// The error that gives its status to a request with several failed items. A temporary one comes first: log
+    /// shippers and webhooks retry after 429 and 5xx, but most drop the whole request after another status.
+    pub(crate) fn most_retriable<'a>(
+        errors: impl IntoIterator<Item = &'a HttpError>,
+    ) -> Option<&'a HttpError> {
+        errors.into_iter().min_by_key(|error| (!error.is_retriable(), !error.status.is_server_error()))
+    }
+
+    /// Converts the error of one item into that of its request. A status such as 404 would not be true of the request.
+    pub(crate) fn for_request(&self) -> HttpError {
+        let status = if self.is_retriable() || self.status.is_server_error() {
+            self.status
+        } else {
+            StatusCode::CONFLICT
+        };
+        HttpError { status, ..self.clone() }.with_other_remedy(
+            "only a part of the request has failed; the response has the result of each item",
+        )
+    }
+
+    /// Replaces the advice on what to do.
+    pub(crate) fn with_other_remedy(self, remedy: &'static str) -> HttpError {
+        HttpError { remedy, ..self }
     }
 
     /// If the error is about a record: gives that record the place that it has in the whole request.
@@ -145,6 +170,12 @@ impl From<ApiError> for HttpError {
     }
 }
 
+impl From<&v1::Error> for HttpError {
+    fn from(error: &v1::Error) -> HttpError {
+        ApiError::from_proto(error).into()
+    }
+}
+
 impl From<Status> for HttpError {
     fn from(status: Status) -> HttpError {
         if status.code() == Code::ResourceExhausted && status.message().starts_with("the headers") {
@@ -198,5 +229,24 @@ fn remedy(error: &ApiError, status: StatusCode) -> &'static str {
             "send the request again; if it keeps failing, see `thalweg cluster health`"
         }
         _ => "correct the request as the message says; /openapi.json describes it",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_retriable_if_any_failed_item_is() {
+        let error = |code| HttpError::from(ApiError::new(code, "no"));
+        for (codes, status) in [
+            ([ErrorCode::MessageTooLarge, ErrorCode::NotEnoughReplicas], 503),
+            ([ErrorCode::LockLost, ErrorCode::Throttled], 429),
+            ([ErrorCode::UnknownPartition, ErrorCode::LockLost], 409),
+        ] {
+            let errors = codes.map(error);
+            assert_eq!(HttpError::most_retriable(&errors).unwrap().for_request().status, status);
+            assert_eq!(HttpError::most_retriable(errors.iter().rev()).unwrap().for_request().status, status);
+        }
     }
 }

@@ -1,9 +1,9 @@
 //! Lists and describes groups, with their lag.
 
 use crate::error::HttpError;
-use crate::json_response;
 use crate::query::Query;
 use crate::upstream::Upstream;
+use crate::{items_response, json_response};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use thalweg_proto::v1;
@@ -42,12 +42,27 @@ pub(crate) async fn list(upstream: Upstream, query: Query) -> Result<Response<Bo
         true => Vec::new(),
         false => descriptions(upstream, ids).await?,
     };
-    let groups = page.groups.iter().zip(described).map(|(listed, result)| {
+    let mut groups = Vec::new();
+    let mut failures = Vec::new();
+    for (listed, result) in page.groups.iter().zip(described) {
         let lag = result.group.and_then(|group| group.total_lag());
-        summary(&listed.group_id, listed.state(), listed.members as usize, lag)
-    });
+        let mut group = summary(&listed.group_id, listed.state(), listed.members as usize, lag);
+        if let Some(error) = result.error.as_ref().map(HttpError::from) {
+            if is_left_out(&error) {
+                continue;
+            }
+            group["error"] = error.to_json();
+            failures.push(error);
+        }
+        groups.push(group);
+    }
     let next = Some(&page.next_page_token).filter(|token| !token.is_empty());
-    Ok(json_response(StatusCode::OK, &json!({"groups": Vec::from_iter(groups), "next_page_token": next})))
+    Ok(items_response(json!({"groups": groups, "next_page_token": next}), &failures))
+}
+
+/// Whether a listed group or queue was deleted a moment ago, or the caller may not describe it.
+pub(crate) fn is_left_out(error: &HttpError) -> bool {
+    matches!(error.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN)
 }
 
 /// Serves `GET /groups/ID`. The fields have the names that `thalweg group describe -o json` gives them.

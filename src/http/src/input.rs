@@ -29,7 +29,7 @@ pub(crate) enum Input {
     Values,
     /// Values of JSON in an array.
     Array,
-    /// JSON lines without the parameter `input`. Each line is a record or a value, by its own shape.
+    /// JSON lines without the parameter `input`. Like `Values`, but a single array is an error.
     JsonLines,
     /// CloudEvents in an array.
     Events,
@@ -81,6 +81,10 @@ impl Input {
             Input::Json if as_utf8(body)?.trim_ascii_start().starts_with(b"[") => {
                 self.split_array(json_text(body)?, visit)
             }
+            Input::JsonLines if is_one_array(json_text(body)?) => Err(HttpError::invalid(
+                "the content type says NDJSON, but the body is one JSON array",
+                "use input=array to store each element, input=values to store the array as one value, or send one value on each line",
+            )),
             Input::Json | Input::Values | Input::JsonLines => self.split_values(json_text(body)?, visit),
         }
     }
@@ -130,17 +134,21 @@ impl Input {
             Input::Json => {
                 r#"write each record like {"key": "k", "value": "text"}. To store JSON as it is, use input=body, input=values or input=array"#
             }
-            Input::JsonLines => {
-                "correct the line, or use input=json for records, input=values to store JSON as it is, or input=lines for any text"
-            }
             Input::Array => "send an array of JSON, or use input=values for JSON lines",
             Input::Events => "send an array of CloudEvents, or one event as application/cloudevents+json",
-            Input::Body | Input::Lines | Input::Values => {
+            Input::Body | Input::Lines | Input::Values | Input::JsonLines => {
                 "send JSON, or use input=lines for lines of any text"
             }
         };
         HttpError::invalid(message, remedy)
     }
+}
+
+/// Whether the text is a JSON array and nothing else.
+fn is_one_array(text: &str) -> bool {
+    let text = text.trim_ascii();
+    text.starts_with('[')
+        && walk::values(text).next().is_some_and(|first| first.is_ok_and(|json| json == text))
 }
 
 /// The text after the bracket or the comma that comes before an element of an array.

@@ -31,6 +31,7 @@ mod topics;
 mod upstream;
 mod webhook;
 mod write;
+mod written;
 
 pub use upstream::{Admission, SentRecords};
 
@@ -46,7 +47,6 @@ use http_body::Body as _;
 use query::Query;
 use registry::RegistryError;
 use std::sync::Arc;
-use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::server::{Calls, WebFront};
 use tonic::body::Body;
 use tonic_web::GrpcWebLayer;
@@ -277,20 +277,22 @@ fn json_response(status: StatusCode, value: &serde_json::Value) -> Response<Body
     response
 }
 
-/// The answer to a request with several items. `failure` is the error of one that has failed.
-fn items_response(value: &serde_json::Value, failure: Option<&v1::Error>) -> Response<Body> {
-    let Some(error) = failure else { return json_response(StatusCode::OK, value) };
-    let mut response = json_response(StatusCode::CONFLICT, value);
-    response.extensions_mut().insert(ApiError::from_proto(error));
-    response
+/// The answer to a request with several items. `object` has the result of each, and `failures` their errors. With a
+/// failure, the status is an error, and the object gets the field `error`.
+fn items_response(mut object: serde_json::Value, failures: &[HttpError]) -> Response<Body> {
+    let Some(error) = HttpError::most_retriable(failures).map(HttpError::for_request) else {
+        return json_response(StatusCode::OK, &object);
+    };
+    object["error"] = error.to_json();
+    error.respond_with(&object)
 }
 
-/// A successful response. If there are warnings, the object gets them as the field `warning`.
-fn response_with_warnings(mut object: serde_json::Value, warnings: &[String]) -> Response<Body> {
+/// Adds the field `warning` to an object, if there are warnings.
+fn with_warnings(mut object: serde_json::Value, warnings: &[String]) -> serde_json::Value {
     if !warnings.is_empty() {
         object["warning"] = warnings.join(". ").into();
     }
-    json_response(StatusCode::OK, &object)
+    object
 }
 
 /// Parses the query and the body of a write, which also stands for its headers. For the fuzz target.

@@ -5,17 +5,17 @@ use crate::groups;
 use crate::query::Query;
 use crate::schemas::Decoding;
 use crate::upstream::Upstream;
-use crate::{json_response, response_with_warnings};
+use crate::{items_response, json_response};
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use thalweg_core::queue::settings::PAUSED;
-use thalweg_core::units::{bare_number_warning, parse_duration, whole_millis};
+use thalweg_core::units::{parse_duration, whole_millis};
 use thalweg_json::{decoded_line, fields_json};
+use thalweg_proto::v1;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
-use thalweg_proto::{ApiError, v1};
 use tonic::body::Body;
 
 /// How long a request waits for a record if it does not say, in milliseconds. Proxies usually allow 30 s or more.
@@ -28,7 +28,7 @@ pub(crate) fn queues(upstream: Upstream) -> QueueServiceClient<Upstream> {
 }
 
 fn millis(query: &mut Query, name: &'static str) -> Result<Option<u32>, HttpError> {
-    query.with(name, "a time such as 500ms, 30s or 5m", |text| {
+    query.with(name, "a duration with a unit, such as 500ms, 30s or 5m", |text| {
         whole_millis(parse_duration(text).ok()?)?.try_into().ok()
     })
 }
@@ -172,12 +172,17 @@ pub(crate) async fn settle(
         .await?
         .into_inner()
         .failures;
-    let failed = Vec::from_iter(failures.iter().filter_map(|one| {
-        let error = ApiError::from_proto(one.error.as_ref()?);
-        Some(json!({"receipt": receipts.get(one.index as usize), "code": error.code.as_str(), "message": error.message}))
-    }));
+    let mut failed = Vec::new();
+    let mut errors = Vec::new();
+    for failure in failures {
+        let error = HttpError::from(&failure.error.unwrap_or_default());
+        let mut item = error.to_json();
+        item["receipt"] = json!(receipts.get(failure.index as usize));
+        failed.push(item);
+        errors.push(error);
+    }
     let answer = json!({"settled": receipts.len().saturating_sub(failed.len()), "failed": failed});
-    Ok(crate::items_response(&answer, failures.iter().find_map(|one| one.error.as_ref())))
+    Ok(items_response(answer, &errors))
 }
 
 /// Serves `GET /queues/ID`. The fields have the names that `thalweg queue describe -o json` gives them.
@@ -197,25 +202,25 @@ pub(crate) async fn describe(
 pub(crate) async fn list(upstream: Upstream, query: Query) -> Result<Response<Body>, HttpError> {
     let page = groups::page(upstream.clone(), query, vec![v1::GroupKind::Queue.into()]).await?;
     let mut calls = Vec::new();
-    for listed in page.groups {
-        calls.push(description(upstream.clone(), listed.group_id));
+    for listed in &page.groups {
+        calls.push(description(upstream.clone(), listed.group_id.clone()));
     }
     let mut descriptions = stream::iter(calls).buffered(QUEUES_AT_ONCE);
     let mut summaries = Vec::new();
-    while let Some(described) = descriptions.next().await {
-        match described {
+    let mut failures = Vec::new();
+    for listed in &page.groups {
+        let Some(described) = descriptions.next().await else { break };
+        match described.map_err(HttpError::from) {
             Ok(queue) => summaries.push(summary(&queue)),
-            Err(status) if is_left_out(&status) => {}
-            Err(status) => return Err(status.into()),
+            Err(error) if groups::is_left_out(&error) => {}
+            Err(error) => {
+                summaries.push(json!({"queue": listed.group_id, "error": error.to_json()}));
+                failures.push(error);
+            }
         }
     }
     let next = Some(page.next_page_token).filter(|token| !token.is_empty());
-    Ok(json_response(StatusCode::OK, &json!({"queues": summaries, "next_page_token": next})))
-}
-
-/// Whether a listed queue was deleted a moment ago, or the caller may not describe it.
-fn is_left_out(status: &tonic::Status) -> bool {
-    matches!(status.code(), tonic::Code::NotFound | tonic::Code::PermissionDenied)
+    Ok(items_response(json!({"queues": summaries, "next_page_token": next}), &failures))
 }
 
 async fn description(upstream: Upstream, id: String) -> tonic::Result<v1::DescribeQueueResponse> {
@@ -256,15 +261,13 @@ pub(crate) async fn configure(
             other => drop(request.set.insert(name, other.to_string())),
         }
     }
-    let durations = request.set.iter().filter(|(name, _)| name.ends_with(".ms"));
-    let warnings = Vec::from_iter(durations.filter_map(|(name, value)| bare_number_warning(name, value)));
     if only_pauses_or_resumes(&request) {
         // With a mistyped id, the change would create a queue, and the intended one would run on.
         let existing = v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: true };
         queues(upstream.clone()).describe_queue(existing).await?;
     }
     let settings = queues(upstream).configure_queue(request).await?.into_inner().settings;
-    Ok(response_with_warnings(json!({"queue": id, "settings": settings_json(settings)}), &warnings))
+    Ok(json_response(StatusCode::OK, &json!({"queue": id, "settings": settings_json(settings)})))
 }
 
 fn only_pauses_or_resumes(request: &v1::ConfigureQueueRequest) -> bool {

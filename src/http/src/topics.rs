@@ -4,14 +4,15 @@ use crate::body::as_utf8;
 use crate::error::HttpError;
 use crate::query::Query;
 use crate::upstream::Upstream;
-use crate::{json_response, response_with_warnings};
+use crate::{items_response, json_response, with_warnings};
 use http::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_proto::v1;
+use thalweg_core::ErrorCode;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_proto::{ApiError, v1};
 use tonic::body::Body;
 
 /// Serves `GET /topics`.
@@ -75,26 +76,26 @@ pub(crate) async fn create(
     let created = AdminServiceClient::new(upstream).create_topics(request).await?.into_inner().results.pop();
     let created = created.unwrap_or_default();
     let topic = topic_json(name, created.partition_count, created.replication_factor);
-    let mut response = response_with_warnings(topic, &created.warnings);
-    *response.status_mut() = StatusCode::CREATED;
-    Ok(response)
+    Ok(json_response(StatusCode::CREATED, &with_warnings(topic, &created.warnings)))
 }
 
-/// Serves `GET /topics/NAME`. What is not known of a partition is null.
+/// Serves `GET /topics/NAME`. A partition whose offsets and sizes are not known has an error in their place.
 pub(crate) async fn describe(
     upstream: Upstream,
     name: &str,
     query: Query,
 ) -> Result<Response<Body>, HttpError> {
     query.finish()?;
-    let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
-    let result =
-        AdminServiceClient::new(upstream.clone()).describe_topics(request).await?.into_inner().results.pop();
-    let topic = result.and_then(|result| result.topic).unwrap_or_default();
-    let ends = ends(upstream, &topic).await?;
+    let topic = description(upstream.clone(), name).await?;
+    let mut ends = ends(upstream, &topic).await?;
+    let mut failures = Vec::new();
     let state = |partition: &v1::Partition| {
-        let end = ends.get(&partition.partition);
-        json!({
+        let result = ends.remove(&partition.partition).unwrap_or_else(|| {
+            let message = format!("partition {} of {name} has no leader", partition.partition);
+            Err(ApiError::new(ErrorCode::LeaderNotAvailable, message).into())
+        });
+        let end = result.as_ref().ok();
+        let mut state = json!({
             "partition": partition.partition,
             "leader": Some(partition.leader_id).filter(|id| *id >= 0),
             "replicas": partition.replicas,
@@ -103,37 +104,56 @@ pub(crate) async fn describe(
             "next_offset": end.map(|end| end.offset),
             "bytes": end.and_then(|end| end.log_bytes),
             "total_bytes": end.and_then(|end| end.total_bytes),
-        })
+        });
+        if let Err(error) = result {
+            state["error"] = error.to_json();
+            failures.push(error);
+        }
+        state
     };
     let mut described = topic_json(name, topic.partitions.len() as i32, topic.replication_factor);
     described["configs"] = json!(topic.configs);
     described["partition_states"] = topic.partitions.iter().map(state).collect();
-    Ok(response_with_warnings(described, &topic.warnings))
+    Ok(items_response(with_warnings(described, &topic.warnings), &failures))
 }
 
-/// The ends of the partitions whose leaders answer.
+/// The partitions and settings of a topic.
+pub(crate) async fn description(upstream: Upstream, name: &str) -> Result<v1::Topic, HttpError> {
+    let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
+    // The error of the only topic is that of the call.
+    let result = AdminServiceClient::new(upstream).describe_topics(request).await?.into_inner().results.pop();
+    Ok(result.and_then(|result| result.topic).unwrap_or_default())
+}
+
+/// The high watermarks of the partitions that have a leader.
 async fn ends(
     upstream: Upstream,
     topic: &v1::Topic,
-) -> Result<BTreeMap<i32, v1::ListOffsetsResult>, HttpError> {
-    let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
-    let partitions = Vec::from_iter(led.map(|led| v1::ListOffsetsPartition {
-        topic: topic.name.clone(),
-        partition: led.partition,
-        ..Default::default()
-    }));
-    if partitions.is_empty() {
+) -> Result<BTreeMap<i32, Result<v1::ListOffsetsResult, HttpError>>, HttpError> {
+    let led =
+        Vec::from_iter(topic.partitions.iter().filter(|one| one.leader_id >= 0).map(|one| one.partition));
+    if led.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let request = v1::ListOffsetsRequest { partitions, ..Default::default() };
-    let results =
-        match ConsumerServiceClient::new(upstream).list_offsets(request).await.map_err(HttpError::from) {
-            Ok(answer) => answer.into_inner().results,
-            // The error of a single partition is that of the call.
-            Err(error) if error.status.is_server_error() => Vec::new(),
-            Err(error) => return Err(error),
-        };
-    Ok(results.into_iter().filter(|end| end.error.is_none()).map(|end| (end.partition, end)).collect())
+    let partitions = Vec::from_iter(led.iter().map(|&partition| v1::ListOffsetsPartition {
+        topic: topic.name.clone(),
+        partition,
+        ..Default::default()
+    }));
+    let isolation_level = v1::IsolationLevel::ReadUncommitted.into();
+    let request = v1::ListOffsetsRequest { partitions, isolation_level, ..Default::default() };
+    let checked = |end: v1::ListOffsetsResult| match &end.error {
+        Some(error) => (end.partition, Err(error.into())),
+        None => (end.partition, Ok(end)),
+    };
+    match ConsumerServiceClient::new(upstream).list_offsets(request).await.map_err(HttpError::from) {
+        Ok(answer) => Ok(answer.into_inner().results.into_iter().map(checked).collect()),
+        // The error of a single partition is that of the call.
+        Err(error) if error.status.is_server_error() => {
+            Ok(led.into_iter().map(|partition| (partition, Err(error.clone()))).collect())
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Serves `DELETE /topics/NAME`.

@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::v1;
 use thalweg_runtime::server::{Calls, ObservedCall};
 use tonic::body::Body;
@@ -40,6 +41,7 @@ pub trait SentRecords: Send + Sync {
 }
 
 /// A transport for the generated clients. Each call has the request's credential, trace context and connection.
+/// A call can succeed although some of its items have failed, so the caller must check each item.
 #[derive(Clone)]
 pub(crate) struct Upstream {
     calls: Calls,
@@ -90,6 +92,7 @@ impl Service<Request<Body>> for Upstream {
         for (name, value) in self.trace.iter().flatten() {
             request.headers_mut().insert(*name, value.clone());
         }
+        request.headers_mut().insert(ITEM_ERRORS_HEADER, HeaderValue::from_static(ITEM_ERRORS_IN_RESPONSE));
         request.extensions_mut().extend(self.connection.clone());
         request.extensions_mut().insert(self.admission.clone());
         self.calls.call(request)

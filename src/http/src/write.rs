@@ -1,30 +1,25 @@
 //! Writes a body as one record, or its parts as many.
 
 use crate::body::{Bodies, SMALL_BYTES, in_background};
-use crate::cloud_events;
 use crate::error::HttpError;
 use crate::input::Input;
-use crate::line::{self, Line};
+use crate::line::Line;
 use crate::message_ids::{self, RequestId};
 use crate::query::Query;
 use crate::record_headers::{self, TRACE_HEADERS};
-use crate::response_with_warnings;
 use crate::schemas::Encoding;
 use crate::upstream::Upstream;
+use crate::written::{Written, with_line};
+use crate::{cloud_events, delays, topics};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER};
 use thalweg_core::partitioner::partition_for_key;
-use thalweg_core::units::bare_number_warning;
-use thalweg_proto::v1::admin_service_client::AdminServiceClient;
+use thalweg_proto::v1;
 use thalweg_proto::v1::produce_request::Payload;
-use thalweg_proto::{ApiError, v1};
 use tonic::body::Body;
 
 /// The most records of one request.
@@ -36,14 +31,10 @@ const MAX_ADDED_BYTES: usize = 16 << 20;
 /// How many partitions that the lines name are written at the same time.
 const CALLS_AT_ONCE: usize = 16;
 
-/// The record headers of a delay, each with the parameter that does the same.
-const DELAY_PARAMETERS: [(&str, &str); 3] =
-    [(AFTER_HEADER, "delay"), (AT_HEADER, "deliver_at"), (ID_HEADER, "delay_id")];
-
 /// The parameters of a write.
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
-    input: Input,
+    pub(crate) input: Input,
     /// For the records without a key of their own.
     key: Option<Bytes>,
     /// For all records.
@@ -54,7 +45,7 @@ pub(crate) struct Options {
     keeps_partitions: bool,
     encoding: Encoding,
     delay: Option<v1::Delay>,
-    expected_offset: Option<i64>,
+    pub(crate) expected_offset: Option<i64>,
     write_id: String,
     id: Option<RequestId>,
     /// The warnings about headers of the request.
@@ -76,8 +67,7 @@ impl Options {
         if input == Input::Events {
             cloud_events::set_type_of_one_event(&mut headers);
         }
-        let mut header_warnings = unused_delay_headers(request, &headers);
-        header_warnings.extend(cloud_events::dropped_attributes(request, &headers));
+        let header_warnings = cloud_events::check_attributes(request, &headers)?;
         let encoding = Encoding::parse(&mut query)?;
         let options = Options {
             input,
@@ -88,39 +78,21 @@ impl Options {
             partition: query.number("partition")?,
             keeps_partitions: query.flag("keep_partitions")?.unwrap_or(false),
             encoding,
-            delay: crate::delays::parse(&mut query)?,
+            delay: delays::parse(&mut query)?,
             expected_offset: query.number("expect_offset")?,
             write_id: query.text("write_id")?,
             id: RequestId::parse(&mut query, request)?,
         };
-        query.finish().map(|()| options)
-    }
-
-    /// One sentence for each parameter that has no effect, or likely not the intended one. `places` has the
-    /// results of the records, and `names_partitions` says whether any line has a partition.
-    fn warnings(&self, names_partitions: bool, places: &[Value]) -> Vec<String> {
-        let delays = self.headers.iter().filter(|header| header.key == AFTER_HEADER);
-        let texts = delays.filter_map(|header| str::from_utf8(header.value.as_deref()?).ok());
-        let mut warnings = Vec::from_iter(texts.filter_map(|text| bare_number_warning(AFTER_HEADER, text)));
-        let names_delay =
-            self.headers.iter().any(|header| [AFTER_HEADER, AT_HEADER].contains(&header.key.as_str()));
-        if names_delay && self.delay.is_some() {
-            warnings.push("a delay header has no effect with delay or deliver_at".to_owned());
-        } else if names_delay && places.iter().any(|place| place["delay_id"].is_null()) {
-            warnings.push(
-                "a delay header has no effect without the topic setting delay.header.enable".to_owned(),
-            );
+        query.finish()?;
+        delays::check_headers(request, &options.headers, options.delay.as_ref())?;
+        if options.keeps_partitions && options.partition.is_some() {
+            return Err(HttpError::invalid("keep_partitions has no effect with partition", "remove one"));
         }
-        if self.delay.is_some() && self.headers.iter().any(|header| header.key == ID_HEADER) {
-            warnings.push(format!("{ID_HEADER} has no effect with delay or deliver_at; use delay_id"));
+        if options.keeps_partitions && input != Input::Json {
+            let remedy = "add input=json if the lines are records, or remove keep_partitions";
+            return Err(HttpError::invalid("keep_partitions has no effect without input=json", remedy));
         }
-        warnings.extend_from_slice(&self.header_warnings);
-        if self.keeps_partitions && self.partition.is_some() {
-            warnings.push("keep_partitions has no effect with partition".to_owned());
-        } else if self.keeps_partitions && self.input != Input::Json && !names_partitions {
-            warnings.push("keep_partitions has no effect without input=json".to_owned());
-        }
-        warnings
+        Ok(options)
     }
 
     /// The number of records in a body. It needs no memory for them.
@@ -176,17 +148,6 @@ impl Options {
     }
 }
 
-/// A warning for each delay header of a request that its records do not get.
-fn unused_delay_headers(request: &HeaderMap, of_records: &[v1::Header]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (name, parameter) in DELAY_PARAMETERS {
-        if request.contains_key(name) && of_records.iter().all(|header| header.key != name) {
-            warnings.push(format!("the request header {name} has no effect; use the parameter {parameter}"));
-        }
-    }
-    warnings
-}
-
 fn too_many(limit: String) -> HttpError {
     let message = format!("this request may have at most {limit}");
     HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send fewer at once")
@@ -220,11 +181,9 @@ pub(crate) async fn write(
         // The sender must still learn of a wrong topic or credential.
         partition_count(upstream.clone(), topic).await?;
     }
+    delays::check_topic(upstream.clone(), topic, &options.headers).await?;
     let _room = bodies.room_for_records(upstream.clone(), count).await?;
     let mut records = parsed(options, &body.bytes, Options::lines).await?;
-    let line_warning = line::warning(&records);
-    let guessed_time = records.iter().find(|line| line.has_guessed_time).map(|line| line.number);
-    let names_partitions = records.iter().any(|line| line.partition.is_some());
     if let Err(error) = options.encoding.apply(upstream.clone(), topic, &mut records).await {
         return Err(with_line(error, options, &records, &[]));
     }
@@ -234,81 +193,25 @@ pub(crate) async fn write(
         let partitions = if must_choose { partition_count(upstream.clone(), topic).await? } else { 0 };
         id.apply(&mut records, partitions);
     }
-    let mut is_key_ignored = false;
-    let mut has_append_time = false;
-    let mut places = vec![Value::Null; records.len()];
+    let mut written = Written::new(records.len());
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
         calls.map(|(partition, records)| produce(upstream.clone(), topic, options, partition, records)),
     );
-    let (mut answers, mut errors) = (stream::iter(calls).buffered(CALLS_AT_ONCE), Vec::new());
+    let mut answers = stream::iter(calls).buffered(CALLS_AT_ONCE);
+    let mut is_key_ignored = false;
     while let Some((indexes, answer)) = answers.next().await {
-        let (answer, without_key) = answer
-            .map_err(|error| errors.push(error.renumbered(|at| indexes.get(at).copied())))
-            .unwrap_or_default();
-        is_key_ignored |= without_key;
-        has_append_time |= answer.results.iter().any(|result| result.log_append_time_ms > 0);
-        let failed = answer.results.iter().filter_map(|result| result.error.as_ref());
-        errors.extend(failed.map(|error| {
-            HttpError::from(ApiError::from_proto(error)).renumbered(|at| indexes.get(at).copied())
-        }));
-        let mut ids = answer.delay_ids.into_iter();
-        for (index, place) in indexes.into_iter().zip(answer.positions) {
-            places[index] = place_json(&place, ids.next());
-        }
+        is_key_ignored |= answer.as_ref().is_ok_and(|(_, without_key)| *without_key);
+        written.add(indexes, answer.map(|(response, _)| response));
     }
-    let written = places.iter().filter(|place| !place.is_null()).count();
-    let Some(error) = errors.first() else {
-        let mut warnings = options.warnings(names_partitions, &places);
-        warnings.extend(line_warning);
-        if has_append_time && let Some(number) = guessed_time {
-            warnings.push(format!(
-                "the topic has LogAppendTime, so the timestamp of line {number} is replaced; \
-                 input=values stores each line as it is"
-            ));
-        }
-        warnings.extend(is_key_ignored.then(|| message_ids::KEY_IGNORED.to_owned()));
-        return Ok(response_with_warnings(json!({"written": written, "records": places}), &warnings));
-    };
-    // Many records of one partition become several batches, and the first ones may be written before an error.
-    let maybe_written = errors.iter().any(HttpError::maybe_written);
-    // Parsing the body again after a failure is cheaper than keeping a copy of all records.
-    let lines = parsed(options, &body.bytes, Options::lines).await.unwrap_or_default();
-    let error = with_line(error.clone(), options, &lines, &places);
-    let answer = json!({"error": error.to_json(), "maybe_written": maybe_written, "written": written, "records": places});
-    Ok(error.respond_with(&answer))
-}
-
-/// The result of one record. Null if it is not acknowledged.
-fn place_json(place: &v1::RecordPosition, delay_id: Option<String>) -> Value {
-    let mut json = match delay_id {
-        Some(id) if !id.is_empty() => json!({"partition": place.partition, "delay_id": id}),
-        _ if place.repeat || place.offset >= 0 => {
-            json!({"partition": place.partition, "offset": place.offset})
-        }
-        _ => return Value::Null,
-    };
-    if place.repeat {
-        json["repeat"] = json!(true);
+    if !written.is_complete() {
+        // Parsing the body again after a failure is cheaper than keeping a copy of all records.
+        let lines = parsed(options, &body.bytes, Options::lines).await.unwrap_or_default();
+        written.name_lines(options, &lines);
     }
-    json
-}
-
-/// Names the line that has caused an error, if a single line has. `places` has the results of the records.
-fn with_line(error: HttpError, options: &Options, lines: &[Line], places: &[Value]) -> HttpError {
-    let cause = &error.error;
-    let is_one_batch = options.expected_offset.is_some() && lines.len() > 1;
-    let unacknowledged = lines.iter().zip(places).filter(|(_, place)| place.is_null()).map(|(line, _)| line);
-    let line = match cause.record() {
-        _ if options.input == Input::Body || cause.is_after_written() => None,
-        Some((index, _)) => lines.get(index),
-        None if is_one_batch && cause.code == ErrorCode::MessageTooLarge => None,
-        None => line::cause_of(cause, unacknowledged),
-    };
-    match line {
-        Some(line) => error.in_line(line.number),
-        None => error,
-    }
+    let mut warnings = options.header_warnings.clone();
+    warnings.extend(is_key_ignored.then(|| message_ids::KEY_IGNORED.to_owned()));
+    Ok(written.into_response(&warnings))
 }
 
 /// Sorts the records, each with its index, by the partition that they must go to. `None`: the broker chooses.
@@ -344,7 +247,7 @@ async fn by_partition(
         // Without a condition, `chosen` depends on the other lines, so it must not decide about a refusal.
         let certain = if is_conditional { partition } else { given };
         if needs_partition && certain != named {
-            let remedy = "use keep_partitions to write to that partition, input=json to ignore it, or input=values to store the line as it is";
+            let remedy = "use keep_partitions to write to that partition, or remove the field";
             return Err(HttpError::invalid("its field partition would be ignored", remedy).in_line(number));
         }
         sorted.entry(partition).or_default().push((index, record));
@@ -357,10 +260,7 @@ async fn by_partition(
 }
 
 pub(crate) async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpError> {
-    let request = v1::DescribeTopicsRequest { names: vec![topic.to_owned()] };
-    let described =
-        AdminServiceClient::new(upstream).describe_topics(request).await?.into_inner().results.pop();
-    Ok(described.and_then(|result| result.topic).map_or(0, |topic| topic.partitions.len()))
+    Ok(topics::description(upstream, topic).await?.partitions.len())
 }
 
 /// Writes the records of one call. Returns their indexes, and the result of [`message_ids::produce`].
@@ -439,6 +339,12 @@ mod tests {
             ("key=1&key=2", b"", "repeated"),
             ("partition=-1", b"", "partition"),
             ("header=x", b"", "header"),
+            ("input=json", br#"{"value": "v", "timestamp": 1798825001}"#, "seconds"),
+            ("input=json", br#"{"value": "open", "topic": "door"}"#, "topic would not be stored"),
+            ("input=lines&keep_partitions", b"a", "no effect without input=json"),
+            ("input=json&keep_partitions&partition=0", b"", "no effect with partition"),
+            ("delay=1s&header=thalweg-delay:1h", b"", "no effect with delay"),
+            ("delay=30", b"", "with a unit"),
         ] {
             let error = values(query, body).unwrap_err();
             assert!(error.contains(named), "{error}");

@@ -5,7 +5,6 @@ mod dead;
 pub mod number;
 mod parse;
 mod print;
-mod shape;
 pub mod split;
 pub mod time;
 pub mod walk;
@@ -16,4 +15,3 @@ pub use print::{
     BETWEEN_MESSAGES, ambiguity_in, bytes_json, decoded_line, delayed_json, delays_json, fields_json,
     record_json,
 };
-pub use shape::Shape;

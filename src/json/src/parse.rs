@@ -5,6 +5,7 @@ use crate::walk;
 use base64::Engine;
 use serde::Deserialize;
 use thalweg_core::Timestamp;
+use thalweg_core::units::check_epoch_millis;
 use thalweg_proto::v1::DataOrigin;
 
 /// The fields of an exported record.
@@ -34,6 +35,8 @@ pub struct Exported {
     pub has_problem: [bool; 2],
     /// Whether the line has all fields, as they are printed.
     pub is_complete: bool,
+    /// Whether the line has a partition and an offset, as the records of a read do.
+    pub has_position: bool,
     /// The name of an ignored field that may be the sender's own data, because the line has no position in a log.
     pub ignored_field: Option<&'static str>,
 }
@@ -64,17 +67,17 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
     let fields = fields(line)?;
     let is_complete = is_complete(&fields);
     let ([headers, key, offset, partition, timestamp, topic, value], decodings) = fields;
-    let ignored_field = match (topic, partition, offset) {
-        (_, Some(_), Some(_)) | (None, _, None) => None,
-        (Some(_), ..) => Some("topic"),
-        (None, None, Some(_)) => Some("offset"),
+    let has_position = partition.is_some() && offset.is_some();
+    let ignored_field = match (topic, offset) {
+        (Some(_), _) if !has_position => Some("topic"),
+        (_, Some(_)) if !has_position => Some("offset"),
+        _ => None,
     };
     let is_decoded = decodings.each_ref().map(Decoding::is_decoded);
     let value = value.ok_or("\"value\" is missing; write null for a record without a value")?;
     let [headers, partition, timestamp] =
         [headers, partition, timestamp].map(|field| field.filter(|json| *json != "null"));
-    let timestamp = timestamp
-        .map(|millis| millis.parse().map(Timestamp).or(Err("\"timestamp\" is not a number of milliseconds")));
+    let timestamp = timestamp.map(|json| parse_timestamp(json, has_position));
     let partition = partition.map(|number| {
         let number = number.parse().ok().filter(|number| *number >= 0);
         number.ok_or("\"partition\" is not the number of a partition")
@@ -94,6 +97,7 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
         value: data("value", value, is_decoded[1])?,
         headers,
         is_complete,
+        has_position,
         ignored_field,
         has_problem: decodings.each_ref().map(|decoding| decoding.has_problem),
         origins: decodings.map(|decoding| decoding.is_decoded().then_some(decoding.origin)),
@@ -101,10 +105,19 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
     })
 }
 
+/// Parses the field `timestamp`. It must not count seconds, unless the record `was_stored`: a copy stays exact.
+fn parse_timestamp(json: &str, was_stored: bool) -> Result<Timestamp, String> {
+    let millis = json.parse().or(Err("\"timestamp\" is not a number of milliseconds"))?;
+    if was_stored || millis <= 0 {
+        return Ok(Timestamp(millis));
+    }
+    check_epoch_millis(millis).map_err(|error| format!("\"timestamp\": {error}"))
+}
+
 /// The JSON of each of the [`FIELDS`], and how the key and the value were decoded.
 type Fields<'a> = ([Option<&'a str>; FIELDS.len()], [Decoding; 2]);
 
-pub(crate) fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
+fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
     let line = str::from_utf8(line).or(Err("it is not UTF-8"))?;
     let mut found = [None; FIELDS.len()];
     let mut of_key = Decoding::default();
@@ -129,10 +142,8 @@ fn unknown_field(name: &str) -> String {
 
 /// The fields that [`decoded_line`](crate::decoded_line) adds for a key or a value.
 #[derive(Default)]
-pub(crate) struct Decoding {
+struct Decoding {
     origin: DataOrigin,
-    /// Whether the line has any of these fields.
-    pub(crate) is_present: bool,
     has_problem: bool,
 }
 
@@ -140,7 +151,6 @@ impl Decoding {
     /// Reads the field `name`, which has `suffix` after `key_` or `value_`.
     fn set(&mut self, name: &str, suffix: &str, json: &str) -> Result<(), String> {
         let wrong = |error: serde_json::Error| format!("\"{name}\" is not valid: {error}");
-        self.is_present = true;
         match suffix {
             "schema_id" => self.origin.schema_id = serde_json::from_str(json).map_err(wrong)?,
             "schema_guid" => self.origin.schema_guid = serde_json::from_str(json).map_err(wrong)?,
@@ -266,6 +276,10 @@ mod tests {
             );
         }
         assert_eq!(parse(&line(None, None, -1)).unwrap().timestamp, None);
+        assert_eq!(
+            parse(&line(None, None, 1_798_825_001)).unwrap().timestamp,
+            Some(Timestamp(1_798_825_001))
+        );
     }
 
     #[test]
@@ -302,6 +316,7 @@ mod tests {
             ("{\"value\": \"v\", \"payload\": \"x\"}", "payload"),
             ("{\"value\": {\"base64\": \"?\"}}", "base64"),
             ("{\"value\": \"v\", \"timestamp\": \"now\"}", "timestamp"),
+            ("{\"value\": \"v\", \"timestamp\": 1798825001}", "seconds"),
             ("{\"value\": \"v\", \"headers\": {\"a\": \"b\"}}", "headers"),
             ("[]", "object"),
             ("{", "EOF"),

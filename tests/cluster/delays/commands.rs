@@ -66,7 +66,7 @@ fn records_wait_across_a_kill_and_come_in_the_order_of_their_times() {
     assert!(dev.cli(&["delayed", "cancel", "t", "pair"]).run().ok().text().contains("no such record"));
 
     dev.cli(&["produce", "t", "--delay", "367d"]).input("x\n").run().refused(&["366 days"]);
-    dev.cli(&["produce", "t", "--deliver-at", "1900000000"]).input("x\n").run().refused(&["not seconds"]);
+    dev.cli(&["produce", "t", "--deliver-at", "1900000000"]).input("x\n").run().usage_error(&["not seconds"]);
     dev.cli(&["produce", "t", "--delay", "1s", "--acks", "0"]).input("x\n").run().refused(&["needs acks"]);
     dev.cli(&["produce", "t", "--delay-id", "a"]).run().usage_error(&["--delay"]);
     dev.cli(&["delayed", "cancel", "t"]).run().usage_error(&["--all"]);
@@ -165,8 +165,7 @@ async fn http_delays_lists_and_cancels() {
         ("POST /topics/t/records?delay=2y", 400),
         ("POST /topics/t/records?delay=400d", 400),
         ("POST /topics/t/records?delay_id=a", 400),
-        // The header may be left from an earlier delay, and does not count.
-        ("POST /topics/t/records?delay=1s&header=thalweg-delay:soon", 200),
+        ("POST /topics/t/records?delay=1s&header=thalweg-delay:1h", 400),
         ("POST /topics/t/records?delay=1s&partition=0&expect_offset=0", 400),
         ("POST /topics/t/records?delay=1s&partition=9", 404),
         ("POST /topics/u/records?delay=1s", 404),

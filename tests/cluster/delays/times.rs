@@ -32,7 +32,8 @@ async fn changes_follow_earlier_sends(dev: &Dev, client: &Client) {
     let producer = client.producer(config).await.unwrap();
     let admin = client.admin();
     let headers = [Header { key: b"own", value: Some(b"kept") }];
-    let record = || Record::new("sdk").key("k").value("v").headers(&headers).timestamp(Timestamp(7));
+    let record =
+        || Record::new("sdk").key("k").value("v").headers(&headers).timestamp(Timestamp(1_700_000_000_007));
     producer.send_delayed(record(), Delay::after(HOUR).id("a")).await.unwrap();
     assert_eq!(admin.cancel_delayed("sdk", ["a"]).await.unwrap().cancelled, 1);
 
@@ -44,7 +45,7 @@ async fn changes_follow_earlier_sends(dev: &Dev, client: &Client) {
     assert_eq!(texts(&records, "key"), ["k"]);
     assert!(records[0]["timestamp"].as_i64().unwrap() >= moved.due_ms);
     assert_eq!(header(&records[0], "thalweg-due-ms"), moved.due_ms.to_string());
-    assert_eq!(header(&records[0], "thalweg-timestamp-ms"), "7");
+    assert_eq!(header(&records[0], "thalweg-timestamp-ms"), "1700000000007");
     assert_eq!(header(&records[0], "own"), "kept");
 }
 
@@ -64,6 +65,8 @@ async fn http_and_the_command_line_reschedule(dev: &Dev, web: &Web) {
     for (line, status) in [
         ("POST /topics/web/records?deliver_at=2099-01-01T00:00:00Z", 400),
         ("POST /topics/web/records?header=thalweg-delay:soon", 400),
+        ("POST /topics/web/records?header=thalweg-delay:30", 400),
+        ("PATCH /topics/web/delayed?id=a&deliver_at=1798825001", 400),
         ("PATCH /topics/web/delayed?id=a", 400),
         ("PATCH /topics/web/delayed?delay=1h", 400),
         ("PATCH /topics/unknown/delayed?id=a&delay=1h", 404),

@@ -1,4 +1,4 @@
-//! The meaning of JSON lines whose sender names no format, and the line numbers in errors.
+//! The meaning of JSON lines, and the line numbers in errors.
 
 use super::{JSON_LINES, start};
 use serde_json::json;
@@ -9,34 +9,36 @@ const EXPORT: &str =
 const DOOR: &str = r#"{"topic":"home/door","value":"open"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_means_the_same_beside_any_other() {
+async fn a_line_of_ndjson_is_stored_as_it_was_sent() {
     let (_dev, web) = start().await;
-    let own = [
-        DOOR,
-        r#"{"topic":"home/heat","value":21.5}"#,
-        r#"{"value":"open","timestamp":1798825001}"#,
-        r#"{"value":"open","timestamp":"2027-01-03T08:00:00Z"}"#,
-        r#"{"partition":3,"offset":120,"value":21.5}"#,
-        r#"{"error":{"code":500}}"#,
+    let lines = [
         "[1]",
+        DOOR,
+        EXPORT,
+        r#"{"key":"k","value":"short"}"#,
+        r#"{"value":null}"#,
+        r#"{"value":"open","timestamp":1798825001}"#,
+        r#"{"partition":3,"offset":120,"value":"high"}"#,
+        r#"{"error":{"code":"X","message":"","remedy":""}}"#,
     ];
-    let mut cases = Vec::from(own.map(|line| (line, line)));
-    cases.extend([(EXPORT, "exported"), (r#"{"key":"k","value":"short"}"#, "short")]);
-    let mut expected = Vec::new();
-    for (first, first_value) in &cases {
-        for (second, second_value) in &cases {
-            let body = format!("{first}\n{second}");
-            let answer = web.call("POST /topics/t/records?partition=0", &[JSON_LINES], &body).await.json();
-            assert_eq!(answer["written"], 2, "{body}: {answer}");
-            let is_mixed = (first == first_value) != (second == second_value);
-            assert!(!is_mixed || answer["warning"].is_string(), "{body}");
-            expected.extend([*first_value, *second_value]);
-        }
-    }
-    assert_eq!(web.values("").await, expected);
+    let answer = web.call("POST /topics/t/records?partition=0", &[JSON_LINES], lines.join("\n")).await;
+    assert_eq!((answer.status, answer.json().get("warning")), (200, None));
+    assert_eq!(web.values("").await, lines);
+}
 
-    let named = web.call("POST /topics/t/records?input=json", &[], format!("{EXPORT}\n{DOOR}")).await.json();
-    assert!(named["warning"].to_string().contains("topic of line 2 is not stored"), "{named}");
+#[tokio::test(flavor = "multi_thread")]
+async fn an_array_is_not_taken_for_ndjson() {
+    let (_dev, web) = start().await;
+    for array in [r#"[{"a":1},{"a":2}]"#, "\u{feff}[\n  1,\n  2\n]\n"] {
+        let answer = web.call("POST /topics/t/records", &[JSON_LINES], array).await;
+        let error = answer.json()["error"].to_string();
+        assert!(
+            answer.status == 400 && error.contains("one JSON array") && error.contains("input=array"),
+            "{error}"
+        );
+    }
+    web.call("POST /topics/t/records?input=values", &[JSON_LINES], "[1,2]").await;
+    assert_eq!(web.values("").await, ["[1,2]"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,16 +59,6 @@ async fn lines_with_and_without_keys_keep_their_order_in_a_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sender_learns_that_the_topic_replaces_its_timestamp() {
-    let (dev, web) = start().await;
-    let write = || web.call("POST /topics/t/records", &[JSON_LINES], r#"{"value":"open","timestamp":86400}"#);
-    assert!(write().await.json()["warning"].is_null());
-    dev.cli(&["topic", "alter", "t", "--config", "message.timestamp.type=LogAppendTime"]).run().ok();
-    let answer = write().await.json();
-    assert!(answer["warning"].to_string().contains("timestamp of line 1 is replaced"), "{answer}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_error_names_its_line() {
     let (dev, web) = start().await;
     let settings = ["--config", "cleanup.policy=compact", "--config", "delay.header.enable=true"];
@@ -79,7 +71,8 @@ async fn an_error_names_its_line() {
         json!({"key": "d", "value": "v", "timestamp": -5}),
         json!({"key": "d", "value": "v", "partition": 0}),
         json!({"value": "v", "partition": 7}),
-        json!({"value": "v", "partition": 0, "offset": 1}),
+        json!({"key": "d", "value": "v", "timestamp": 1_798_825_001}),
+        json!({"key": "d", "value": "v", "topic": "home/door"}),
         json!({"error": {"code": "X", "message": "", "remedy": ""}}),
         with_header("thalweg-delay"),
         with_header("thalweg-message-id"),
@@ -88,7 +81,7 @@ async fn an_error_names_its_line() {
     let mut wrong = Vec::new();
     for line in invalid.iter().map(ToString::to_string).chain([r#"{"cut":1"#.to_owned()]) {
         let body = format!("{}\n\n{}\n{line}\n{}", valid("a"), valid("d"), valid("d"));
-        let error = web.call("POST /topics/t/records", &[JSON_LINES], body).await.json()["error"].take();
+        let error = web.call("POST /topics/t/records?input=json", &[], body).await.json()["error"].take();
         if error["line"] != 4 || !error["message"].to_string().contains("line 4: ") {
             wrong.push(format!("{line}: {error}"));
         }
@@ -104,6 +97,5 @@ async fn the_command_line_drops_no_field_because_of_the_first_line() {
     assert!(plain.stderr.contains("warning: line 2"), "{}", plain.stderr);
     assert_eq!(web.values("").await, [DOOR, EXPORT]);
     produce([EXPORT, DOOR]).run().refused(&["line 2", "--input json"]);
-    let named = produce([EXPORT, DOOR]).args(["--input", "ndjson"]).run().ok();
-    assert!(named.stderr.contains("loses its field \"topic\""), "{}", named.stderr);
+    produce([EXPORT, DOOR]).args(["--input", "json"]).run().refused(&["line 2", "\"topic\""]);
 }

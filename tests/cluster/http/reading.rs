@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use thalweg_proto::v1::{self, RecordOutcome};
 use thalweg_tests::http;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 
 const EVENTS: &str = "accept: text/event-stream";
@@ -71,7 +71,7 @@ async fn events_go_on_without_a_gap_after_a_restart_a_new_partition_and_a_new_to
     assert_eq!(value, "first");
     dev.kill();
     dev.restart();
-    let mut events = Events::open(&web, "heartbeat=1", &id).await;
+    let mut events = Events::open(&web, "heartbeat=1s", &id).await;
     let (value, id) = events.record().await;
     let beat = events.next().await;
     assert_eq!((value, &*beat["event"], &beat["id"]), (json!("second"), "heartbeat", &id));
@@ -107,7 +107,7 @@ async fn a_read_has_a_start_for_each_partition_and_the_filter_of_the_command_lin
     let query = "filter=z%C3%BCrich+AND+value.id>=1&max_records=2".replace('>', "%3E");
     assert_eq!(web.values(&query).await, [order(1), order(2)]);
 
-    let answer = web.call(&format!("GET /topics/t/records?{query}&partition=0&heartbeat=60"), &[], "").await;
+    let answer = web.call(&format!("GET /topics/t/records?{query}&partition=0&heartbeat=1m"), &[], "").await;
     let last: Value =
         serde_json::from_str(str::from_utf8(&answer.body).unwrap().lines().last().unwrap()).unwrap();
     assert_eq!(
@@ -121,6 +121,31 @@ async fn a_read_has_a_start_for_each_partition_and_the_filter_of_the_command_lin
         answer.body.starts_with(br#"{"skipped":{"partition":1,"first_offset":0,"next_offset":1}}"#),
         "{answer:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_complete_read_has_the_last_chunk() {
+    const LAST_CHUNK: &str = "\r\n0\r\n\r\n";
+    let (mut dev, web) = start().await;
+    write(&web, 0, "one").await;
+    let mut read = async |query: &str, stops_broker: bool| {
+        let mut stream = BufReader::new(TcpStream::connect(&web.0).await.unwrap());
+        let request =
+            format!("GET /topics/t/records?{query} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut text = String::new();
+        while !text.contains(r#""value":"one""#) {
+            assert_ne!(within("a line", stream.read_line(&mut text)).await.unwrap(), 0, "{text}");
+        }
+        if stops_broker {
+            dev.stop();
+        }
+        within("the end of the response", stream.read_to_string(&mut text)).await.unwrap();
+        text
+    };
+    assert!(read("from=earliest", false).await.ends_with(LAST_CHUNK));
+    let failed = read("from=earliest&follow", true).await;
+    assert!(failed.contains("SHUTTING_DOWN") && !failed.ends_with(LAST_CHUNK), "{failed}");
 }
 
 /// Searches partition 0 to its end. Returns the value and the outcome of each match, and the number of calls.
@@ -169,6 +194,7 @@ async fn a_search_finds_each_match_once_within_any_limits_and_tells_its_outcome(
             filter: "HIT".into(),
             backwards,
             max_time_ms: Some(10_000),
+            isolation_level: v1::IsolationLevel::ReadUncommitted.into(),
             ..Default::default()
         };
         assert_eq!(search_all(&web, all.clone()).await, (expected.clone(), 1));

@@ -37,8 +37,13 @@ async fn the_json_of_a_shipper_is_stored_as_it_is() {
         ("input=values", &[], lines.into_bytes(), &events),
         ("input=array", &[GZIP], gzip(array.as_bytes()), &events),
         ("input=array", &[], b"[]".to_vec(), &[]),
-        ("", &[JSON_LINES], format!(r#"{{"key": "k", "value": {}}}"#, events[0]).into_bytes(), &events[..1]),
-        // As before: without a parameter, an array is one value.
+        (
+            "input=json",
+            &[JSON_LINES],
+            format!(r#"{{"key": "k", "value": {}}}"#, events[0]).into_bytes(),
+            &events[..1],
+        ),
+        // Without a parameter, an array is one value.
         ("", &["content-type: application/json"], array.clone().into_bytes(), &[&array]),
     ] {
         let answer = web.call(&format!("POST /topics/t/records?partition=0&{query}"), headers, body).await;

@@ -41,5 +41,5 @@ async fn a_sender_subscribes_and_delivers_batches() {
     let answer = web.call("POST /topics/t/records", &binary, "").await.json();
     assert!(answer["warning"].to_string().contains("authtoken is not stored"), "{answer}");
     let answer = web.call("POST /topics/t/records", &["ce-id: 1"], "").await.json();
-    assert!(answer["warning"].to_string().contains("ce-specversion is missing"), "{answer}");
+    assert!(answer["error"].to_string().contains("ce-specversion is missing"), "{answer}");
 }

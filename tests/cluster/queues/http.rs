@@ -9,13 +9,10 @@ async fn a_worker_receives_and_settles() {
     let web = Web::free();
     let dev = Dev::start_with_variables(vec![("THALWEG_HTTP_LISTEN", web.0.clone())]);
     web.call("PUT /topics/t?partitions=1", &[], "").await;
-    let bare = web.call("PATCH /queues/q", &[], r#"{"share.retry.backoff.ms": 60}"#).await.json();
-    assert!(bare["warning"].as_str().unwrap().contains("write 60s or 60ms"));
     let settings = web.call("PATCH /queues/q", &[], r#"{"share.retry.backoff.ms": "1h"}"#).await.json();
     assert_eq!(settings["settings"]["share.retry.backoff.ms"], "3600000");
     assert_eq!(web.call("POST /queues/q/receive?topic=t&wait=100ms", &[], "").await.status, 204);
-    let written = web.call("POST /topics/t/records?input=lines&keep_partitions", &[], "a\nb\nc\n").await;
-    assert_eq!(written.json()["warning"], "keep_partitions has no effect without input=json");
+    web.call("POST /topics/t/records?input=lines", &[], "a\nb\nc\n").await;
     let lines = web.call("POST /queues/q/receive?topic=t&limit=5", &[], "").await.body;
     let receipts = Vec::from_iter(
         serde_json::Deserializer::from_slice(&lines)
@@ -35,10 +32,13 @@ async fn a_worker_receives_and_settles() {
         (late.status, &late.json()["settled"], &late.json()["failed"][0]["code"]),
         (409, &json!(1), &json!("LOCK_LOST"))
     );
+    assert_eq!(late.json()["error"]["code"], "LOCK_LOST");
     let queue = web.call("GET /queues/q", &[], "").await.json();
     assert_eq!([&queue["waiting"], &queue["locked"], &queue["dead"]], [0, 1, 1]);
     for (line, status) in [
         ("POST /queues/q/receive", 400),
+        ("POST /queues/q/receive?topic=t&wait=20", 400),
+        ("POST /queues/q/receive?topic=t&lock=30", 400),
         ("POST /queues/q/receive?topic=u", 404),
         ("POST /queues/q/settle?receipt=x", 400),
         ("GET /queues/other", 404),
@@ -50,10 +50,9 @@ async fn a_worker_receives_and_settles() {
     for is_enabled in [false, true] {
         let setting = format!("delay.header.enable={is_enabled}");
         dev.cli(&["topic", "alter", "t", "--config", &setting]).run().ok();
-        let produced = dev.cli(&["produce", "t", "-H", "thalweg-delay=1h30m"]).input("later").run().ok();
+        let produced = dev.cli(&["produce", "t", "-H", "thalweg-delay=1h30m"]).input("later").run();
         assert_eq!(produced.stderr.contains("has no effect"), !is_enabled);
-        let written =
-            web.call("POST /topics/t/records?header=thalweg-delay:PT10M", &[], "later").await.json();
-        assert_eq!(written["warning"].is_string(), !is_enabled, "{written}");
+        let written = web.call("POST /topics/t/records?header=thalweg-delay:PT10M", &[], "later").await;
+        assert_eq!(written.status, if is_enabled { 200 } else { 400 }, "{}", written.json());
     }
 }

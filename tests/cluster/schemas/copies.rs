@@ -34,8 +34,7 @@ async fn a_decoded_copy_keeps_the_version_and_the_message_of_each_record() {
     let lines = decoded(dev.cli(&["-o", "json"]), "events").text();
     let records = Value::from_iter(lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
     dev.cli(&["produce", "copy", "--encode"]).input(&*format!("{lines}{records:#}")).run().ok();
-    let answer =
-        web.call("POST /topics/copy/records?encode", &["content-type: application/x-ndjson"], &lines).await;
+    let answer = web.call("POST /topics/copy/records?encode&input=json", &[], &lines).await;
     assert_eq!(answer.status, 200);
     assert_eq!(stored(&dev, "copy"), stored(&dev, "events").repeat(3));
 

@@ -66,10 +66,7 @@ async fn json_is_encoded_and_each_reader_decodes_and_filters_it() {
         decoded(dev.cli(&["-o", "json"]), "again").text().trim(),
         line.replace(r#""topic":"t""#, r#""topic":"again""#)
     );
-    assert_eq!(
-        web.call("POST /topics/again/records", &["content-type: application/x-ndjson"], &line).await.status,
-        400
-    );
+    assert_eq!(web.call("POST /topics/again/records?input=json", &[], &line).await.status, 400);
     let filter = "key=ann AND value.id>2";
     let in_group = [
         "consume",

@@ -18,18 +18,22 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use output::{Format, Matches, Output};
-use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_filter::{Filter, Verdict};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::server::ObservedCall;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::body::Body;
 use tonic::{Status, Streaming};
 
-/// Serves `GET /topics/NAME/records`. An error after the first record is the last line or event.
+/// How long the connection gets to send the last line of a failed read. An abort drops what is not sent yet.
+const FLUSH_PAUSE: Duration = Duration::from_millis(100);
+
+/// Serves `GET /topics/NAME/records`. An error after the first record is the last line or event. A response with lines
+/// is then aborted, so that no HTTP client takes it for complete.
 pub(crate) async fn read(
     upstream: Upstream,
     topic: &str,
@@ -51,10 +55,10 @@ pub(crate) async fn read(
     }
     *response.body_mut() = match Reading::begin(upstream, options).await {
         Ok((first, reading)) => {
-            let further = stream::unfold(reading, async |mut reading| Some((reading.next().await?, reading)));
-            let texts =
-                stream::iter([first]).chain(further).filter(|text| std::future::ready(!text.is_empty()));
-            Body::new(StreamBody::new(texts.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))))))
+            let further =
+                stream::unfold(reading, async |mut reading| Some((reading.next_frame().await?, reading)));
+            let first = (!first.is_empty()).then(|| Ok(Frame::data(Bytes::from(first))));
+            Body::new(StreamBody::new(stream::iter(first).chain(further)))
         }
         // `EventSource` would give up for ever after another status than 200.
         Err(error) if format == Format::Events && may_pass(&error) => {
@@ -70,6 +74,8 @@ pub(crate) async fn read(
 struct Reading {
     /// `None` after the end.
     messages: Option<Streaming<v1::TailResponse>>,
+    /// Whether the response must be aborted after its last text.
+    must_abort: bool,
     output: Output,
     filter: Arc<Filter>,
     /// Set if the records are decoded.
@@ -104,6 +110,7 @@ impl Reading {
         let filter = Arc::new(filter);
         let mut reading = Reading {
             messages: Some(messages),
+            must_abort: false,
             output,
             filter,
             decoder,
@@ -117,6 +124,15 @@ impl Reading {
             text += &reading.text_of(first.transpose()?.map(Ok)).await;
         }
         Ok((text, reading))
+    }
+
+    /// The next part of the response's body. `None` after the end.
+    async fn next_frame(&mut self) -> Option<io::Result<Frame<Bytes>>> {
+        if std::mem::take(&mut self.must_abort) {
+            sleep(FLUSH_PAUSE).await;
+            return Some(Err(io::Error::other("the read has failed")));
+        }
+        Some(Ok(Frame::data(self.next().await?.into())))
     }
 
     /// The next text for the caller. `None` after the end.
@@ -156,6 +172,8 @@ impl Reading {
             }
             Err(error) => {
                 self.messages = None;
+                // A stream of events is complete only with its event `end`.
+                self.must_abort = self.output.format == Format::Lines;
                 if let Some(observer) = &self.observer {
                     observer.stream_failed(&error.error.to_status());
                 }

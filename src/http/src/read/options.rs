@@ -7,12 +7,16 @@ use crate::query::{Query, parse_time};
 use crate::schemas::Decoding;
 use http::HeaderMap;
 use http::header::ACCEPT;
+use std::ops::RangeInclusive;
 use std::time::Duration;
+use thalweg_core::units::parse_duration;
 use thalweg_filter::Filter;
 use thalweg_proto::v1::{self, IsolationLevel, TailStart};
 
-/// The time between two heartbeats, in seconds. Proxies close a connection that is quiet for a minute.
-const DEFAULT_HEARTBEAT: u16 = 15;
+/// The time between two heartbeats. Proxies close a connection that is quiet for a minute.
+const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(15);
+/// The intervals that a caller can choose.
+const HEARTBEATS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(86_400);
 
 /// What a caller wants to read, and in which form.
 pub(crate) struct Options {
@@ -56,10 +60,14 @@ impl Options {
         let filter = query.text("filter")?.parse().map_err(|error| {
             HttpError::invalid(format!("the filter is not valid: {error}"), "/openapi.json describes it")
         })?;
-        let seconds = query
-            .with("heartbeat", "a number of seconds up to 65535, or 0 for none", |text| text.parse().ok())?;
+        let interval =
+            query.with("heartbeat", "a duration with a unit, from 1s to 1d, or 0 for none", |text| {
+                parse_duration(text)
+                    .ok()
+                    .filter(|interval| interval.is_zero() || HEARTBEATS.contains(interval))
+            })?;
         let heartbeat =
-            seconds.or((follows || has_events).then_some(DEFAULT_HEARTBEAT)).filter(|seconds| *seconds > 0);
+            interval.or((follows || has_events).then_some(DEFAULT_HEARTBEAT)).filter(|time| !time.is_zero());
         let options = Options {
             request: v1::TailRequest {
                 topic: topic.to_owned(),
@@ -67,15 +75,15 @@ impl Options {
                     .with("partition", "numbers with commas between them", numbers)?
                     .unwrap_or_default(),
                 until_end: !follows,
-                isolation_level: isolation.unwrap_or_default().into(),
-                report_position: has_events || seconds.is_some_and(|seconds| seconds > 0),
+                isolation_level: isolation.unwrap_or(IsolationLevel::ReadCommitted).into(),
+                report_position: has_events || interval.is_some_and(|interval| !interval.is_zero()),
                 ..from
             },
             format: if has_events { Format::Events } else { Format::Lines },
             filter,
             decoding: Decoding::parse(&mut query)?,
             max_records: query.with("max_records", "a whole number from 1 on", positive)?.unwrap_or(u64::MAX),
-            heartbeat: heartbeat.map(|seconds| Duration::from_secs(seconds.into())),
+            heartbeat,
             has_ended: last_id.is_some_and(|id| id == END_ID),
         };
         query.finish().map(|()| options)
