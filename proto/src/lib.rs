@@ -18,6 +18,7 @@ pub mod scan;
 pub mod schema_calls;
 mod secrets;
 pub mod topic_ids;
+mod transaction_writes;
 mod unary;
 
 pub use error::{ApiError, Detail, grpc_code};

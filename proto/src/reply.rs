@@ -48,6 +48,7 @@ impl Reply {
                     | Reply::DescribeTransaction(_)
                     | Reply::FindOutcomes(_)
                     | Reply::ListOffsetTransactions(_)
+                    | Reply::RefusedWrites(_)
             )
     }
 
@@ -80,7 +81,9 @@ impl Reply {
                 let partitions = answer.transactions.iter().flat_map(|one| &one.partitions);
                 partitions.map(|topic| size_of_val(topic) + size_of_val(topic.partitions.as_slice())).sum()
             }
+            Reply::RefusedWrites(answer) => size_of_val(answer.writes.as_slice()),
             Reply::InitProducer(_)
+            | Reply::ReportWrites(_)
             | Reply::JoinTransaction(_)
             | Reply::EndTransaction(_)
             | Reply::AbortTransaction(_) => 0,

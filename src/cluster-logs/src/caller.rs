@@ -54,6 +54,8 @@ pub struct Caller {
     /// How long a call may take if its deadline is not earlier. Does not include the time for which a
     /// heartbeat is held.
     pub timeout: Duration,
+    /// Whether the client has declared that it checks the outcome of each item and of each write itself.
+    pub checks_items: bool,
     /// Whether the client gets an error instead of a response with failed items (ADR 60).
     pub fails_on_any_error: bool,
 }
@@ -68,6 +70,7 @@ impl Caller {
             access,
             deadline,
             timeout: COORDINATOR_WAIT,
+            checks_items: false,
             fails_on_any_error: false,
         }
     }

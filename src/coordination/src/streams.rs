@@ -128,7 +128,10 @@ impl CoordinatorStreams {
         }
         let bound = match &call {
             call if call.is_held() => &self.held,
-            Call::InitProducer(_) | Call::JoinTransaction(_) | Call::EndTransaction(_) => &self.transactions,
+            Call::InitProducer(_)
+            | Call::JoinTransaction(_)
+            | Call::ReportWrites(_)
+            | Call::EndTransaction(_) => &self.transactions,
             _ => &self.calls,
         };
         let Ok(Ok(_permit)) = tokio::time::timeout_at(until, bound.acquire()).await else {

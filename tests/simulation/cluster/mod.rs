@@ -29,7 +29,7 @@ use std::time::Duration;
 use thalweg_core::BrokerEpoch;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use thalweg_core::metadata::{LeadershipId, MetadataImage, PartitionImage, TopicImage};
+use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_log::storage::SimStorage;
 use thalweg_raft::MemDisk;
 
@@ -47,8 +47,6 @@ pub struct Cluster {
     brokers: BTreeMap<String, BrokerNode>,
     /// The controllers, each with the last copy of its disk.
     controllers: Vec<(ControllerNode, MemDisk)>,
-    /// The last leadership before the controllers were last replaced.
-    lost_leadership: Option<LeadershipId>,
     /// The topics that must exist, besides the internal ones.
     topics: Vec<Topic>,
     store: Option<SimStore>,
@@ -159,7 +157,6 @@ impl Cluster {
             roster,
             brokers,
             controllers,
-            lost_leadership: None,
             topics,
             store,
             backup,
@@ -257,19 +254,10 @@ impl Cluster {
     /// Kills all controllers, and replaces their disks by empty ones or by the copies.
     pub fn replace_controllers(&mut self, are_empty: bool) {
         let cluster_id = self.image().and_then(|image| image.cluster_id().cloned());
-        self.lost_leadership = self.image().and_then(|image| image.position().leadership);
         self.roster.of(NodeKind::Controller).iter().for_each(|node| self.crash(node));
         for (node, copy) in &self.controllers {
             node.replace_disk(if are_empty { MemDisk::new() } else { copy.copy() }, cluster_id.clone());
         }
-    }
-
-    /// Returns whether a broker still has the metadata of controllers that were replaced.
-    pub fn has_lost_metadata(&self) -> bool {
-        let mut images =
-            self.brokers.values().filter_map(|broker| Some(broker.running()?.metadata.snapshot()));
-        self.lost_leadership.is_some()
-            && images.any(|image| image.position().leadership == self.lost_leadership)
     }
 
     /// Replaces all servers by those of a new cluster, with the same addresses.

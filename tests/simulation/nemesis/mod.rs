@@ -210,9 +210,7 @@ impl Nemesis {
                 busiest: busiest.as_ref(),
             };
             let draw = if self.is_between_clusters { Fault::between_clusters } else { Fault::draw };
-            // An empty broker and empty controllers look like a new cluster until another broker has reported its data.
-            let fault = draw(&mut self.dice, scene)
-                .filter(|fault| !(matches!(fault, Fault::LostVolume { .. }) && cluster.has_lost_metadata()));
+            let fault = draw(&mut self.dice, scene);
             let mut until = now + self.lasts();
             if let Some(fault) = fault {
                 match fault {

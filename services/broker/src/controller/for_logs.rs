@@ -25,6 +25,10 @@ impl ControllerCalls for ControllerLink {
         Box::pin(self.list_set_aside(v1::ListSetAsideRequest {}, within))
     }
 
+    fn may_have_old_data(&self, within: Duration) -> CallFuture<'_, bool> {
+        Box::pin(async move { Ok(self.describe_quorum(within).await?.may_have_old_data) })
+    }
+
     fn create_internal_topic(
         &self,
         topic: InternalTopic,

@@ -38,6 +38,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{ErrorCode, LeaseEpoch};
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::{ApiError, LEASE_EPOCH_HEADER};
 use thalweg_runtime::RequestDeadline;
 use tokio::time::Instant;
@@ -74,7 +75,9 @@ impl Handler {
             None if !self.operations.access_control().is_on() => Access::Unlimited,
             None => return Err(ApiError::new(ErrorCode::Internal, "the caller was not authenticated")),
         };
-        Ok(Caller { protocol, ..Caller::client(access, address, deadline) })
+        let checks_items =
+            headers.get(ITEM_ERRORS_HEADER).is_some_and(|value| value == ITEM_ERRORS_IN_RESPONSE);
+        Ok(Caller { protocol, checks_items, ..Caller::client(access, address, deadline) })
     }
 
     fn caller_of<T>(&self, request: &Request<T>) -> Result<Caller, ApiError> {

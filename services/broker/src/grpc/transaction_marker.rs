@@ -1,4 +1,4 @@
-//! `TransactionMarkerService`: lets coordinators end transactions in the partitions that this broker leads.
+//! `TransactionMarkerService`: lets other servers end transactions in the partitions that this broker leads.
 
 use super::deadline;
 use std::sync::Arc;
@@ -17,5 +17,13 @@ impl TransactionMarkerService for TransactionMarker {
     ) -> Result<Response<internal::WriteMarkersResponse>, Status> {
         let deadline = deadline(request.extensions());
         Ok(Response::new(self.0.serve_write_markers(request.into_inner(), deadline).await?))
+    }
+
+    async fn count_records(
+        &self,
+        request: Request<internal::CountRecordsRequest>,
+    ) -> Result<Response<internal::CountRecordsResponse>, Status> {
+        let deadline = deadline(request.extensions());
+        Ok(Response::new(self.0.serve_count_records(request.get_ref(), deadline).await?))
     }
 }

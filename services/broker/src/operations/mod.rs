@@ -11,12 +11,14 @@ mod connections;
 mod deleted_topics;
 mod delivered;
 mod describe;
+mod growth;
 mod login;
 pub mod measure;
 mod messages;
 mod queues;
 mod reads;
 mod reassignments;
+mod refused_writes;
 mod set_aside;
 mod shared_epoch;
 mod stored;
@@ -127,6 +129,7 @@ impl Operations {
                 local: Arc::clone(local),
                 controller: Arc::clone(controller),
                 tiering: Arc::clone(&tiering),
+                growth: growth::Growth { logs: Arc::clone(&logs), delays: Arc::clone(&delays) },
             },
             cluster: cluster::Cluster {
                 local: Arc::clone(local),

@@ -15,7 +15,10 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> MessageStream<v1::ProduceStreamResponse> {
-        self.measure_writes(&caller, inbound, |inbound| self.logs.produce_stream(caller.clone(), inbound))
+        let write = |inbound| self.logs.produce_stream(caller.clone(), inbound);
+        self.measure_writes(&caller, inbound, |inbound| {
+            self.transactions.watch_stream(&caller, inbound, write)
+        })
     }
 
     /// Reads the partitions that a stream of requests assigns.

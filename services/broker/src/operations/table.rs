@@ -99,12 +99,10 @@ operations! {
     describe_usage(DescribeUsageRequest) -> DescribeUsageResponse, cluster: Cluster::describe_usage;
     metadata(MetadataRequest) -> MetadataResponse, cluster: Cluster::metadata;
 
-    produce(ProduceRequest) -> ProduceResponse, logs: ClusterLogs::produce;
     init_producer(InitProducerRequest) -> InitProducerResponse, transactions: Transactions::init_producer;
 
     list_offsets(ListOffsetsRequest) -> ListOffsetsResponse, logs: ClusterLogs::list_offsets;
 
-    add_offsets(AddOffsetsRequest) -> AddOffsetsResponse, groups: Groups::add_offsets;
     end_transaction(EndTransactionRequest) -> EndTransactionResponse, transactions: Transactions::end_transaction;
     list_transactions(ListTransactionsRequest) -> ListTransactionsResponse, transactions: Transactions::list_transactions;
     describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse, transactions: Transactions::describe_transactions;

@@ -279,8 +279,9 @@ impl FakeCoordinator {
             Call::JoinTransaction(call) => {
                 Reply::JoinTransaction(self.join(call, within).await.map_err(Some)?)
             }
-            Call::EndTransaction(call) => {
-                Reply::EndTransaction(self.end_transaction(call, within).await.map_err(Some)?)
+            Call::EndTransaction(call) => self.end_transaction(call, within).await.map_err(Some)?,
+            Call::ReportWrites(call) => {
+                Reply::ReportWrites(self.report_writes(call, within).await.map_err(Some)?)
             }
             Call::ListTransactions(_) => Reply::ListTransactions(self.list_transactions()),
             Call::DescribeTransaction(request) => {

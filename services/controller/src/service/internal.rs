@@ -48,6 +48,7 @@ pub struct Internal {
     recoveries: Recoveries,
     on_demand: TopicsOnDemand,
     offsets_topic_replication_factor: u32,
+    may_have_old_data: bool,
     shutdown: Shutdown,
 }
 
@@ -75,6 +76,7 @@ impl Internal {
             recoveries,
             on_demand,
             offsets_topic_replication_factor: 0,
+            may_have_old_data: false,
             shutdown,
         }
     }
@@ -82,6 +84,11 @@ impl Internal {
     /// Sets the replication factor of `__consumer_offsets` that `DescribeQuorum` reports.
     pub fn with_offsets_topic_replicas(self, replicas: i32) -> Internal {
         Internal { offsets_topic_replication_factor: u32::try_from(replicas).unwrap_or(0), ..self }
+    }
+
+    /// Sets whether `DescribeQuorum` reports that brokers may have data from before the metadata began.
+    pub fn with_old_data(self, may_have_old_data: bool) -> Internal {
+        Internal { may_have_old_data, ..self }
     }
 
     /// What only the leading controller knows: the voters that do not answer it, and the last index of each member.
@@ -450,6 +457,7 @@ impl ControllerService for Internal {
             offsets_topic_replication_factor: self.offsets_topic_replication_factor,
             silent_voters,
             last_indexes,
+            may_have_old_data: self.may_have_old_data,
         }))
     }
 }

@@ -253,6 +253,7 @@ fn parse_call(
         }
         call @ (WireCall::InitProducer(_)
         | WireCall::JoinTransaction(_)
+        | WireCall::ReportWrites(_)
         | WireCall::EndTransaction(_)
         | WireCall::DescribeTransaction(_)
         | WireCall::AbortTransaction(_)) => {

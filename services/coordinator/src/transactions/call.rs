@@ -6,7 +6,7 @@ use crate::shard::Rules;
 use std::time::Duration;
 use thalweg_core::transaction::records::partitions_bytes;
 use thalweg_core::transaction::{
-    Init, Join, Outcome, ProducerIdentity, TopicIds, TransactionPartitions, TransactionalId,
+    Init, Join, Outcome, ProducerIdentity, TopicIds, TransactionPartitions, TransactionalId, WriteReport,
 };
 use thalweg_core::{
     ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
@@ -54,6 +54,8 @@ pub enum IdCall {
     Join(Join),
     /// Asks whether partitions are part of a transaction.
     Verify(Join),
+    /// Tells what has become of writes of this producer's transaction.
+    Report(ProducerIdentity, WriteReport),
     /// `TransactionService.EndTransaction`.
     End(End),
     /// `TransactionService.AbortTransaction`.
@@ -87,6 +89,8 @@ pub struct End {
     pub leader: LeaderMarkers,
     /// Set if the producer keeps its epoch: the number of its last marker while the transaction was open.
     pub open_after: Option<i32>,
+    /// Set if refused writes prevent a commit: the version of those that the caller has found replaced.
+    pub replaced_version: Option<u32>,
     /// Kafka does not commit a transaction that has no partition.
     pub rules: Rules,
 }
@@ -127,6 +131,12 @@ impl ShardRequest for TransactionCall {
                     2 * partitions_bytes(&join.partitions)
                 }
                 TransactionCall::OfId(_, IdCall::End(end)) => 2 * partitions_bytes(&end.leader.written),
+                TransactionCall::OfId(_, IdCall::Report(_, report)) => {
+                    let writes = report.refused.iter().chain(&report.accepted);
+                    writes
+                        .map(|write| size_of_val(write) + write.target.group.len() + write.target.topic.len())
+                        .sum()
+                }
                 TransactionCall::FindOutcomes(open) => size_of_val(open.as_slice()),
                 _ => 0,
             }
@@ -176,6 +186,7 @@ pub fn parse(
             fresh_producer_id,
             leader_markers,
             open_after,
+            replaced_version,
         }) => {
             let request = request.unwrap_or_default();
             let outcome = match request.outcome() {
@@ -188,8 +199,17 @@ pub fn parse(
             let who = identity(request.producer_id, request.producer_epoch)?;
             let fresh = ProducerId(fresh_producer_id);
             let leader = leader_markers.as_ref().map(of_leader).transpose()?.unwrap_or_default();
-            let end = End { who, outcome, fresh, trace_context: None, leader, open_after, rules };
+            let end =
+                End { who, outcome, fresh, trace_context: None, leader, open_after, replaced_version, rules };
             (request.transactional_id, IdCall::End(end))
+        }
+        WireCall::ReportWrites(request) => {
+            let who = identity(request.producer_id, request.producer_epoch)?;
+            let report = WriteReport {
+                refused: request.refused.into_iter().map(Into::into).collect(),
+                accepted: request.accepted.into_iter().map(Into::into).collect(),
+            };
+            (request.transactional_id, IdCall::Report(who, report))
         }
         WireCall::AbortTransaction(request) => (request.transactional_id, IdCall::Abort),
         WireCall::DescribeTransaction(request) => match <[String; 1]>::try_from(request.transactional_ids) {

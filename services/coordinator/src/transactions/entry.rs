@@ -57,10 +57,10 @@ impl Entry {
         Some(state.started_at)
     }
 
-    /// The size of the partitions in the id's record, in bytes.
+    /// The size of the partitions and refused writes in the id's record, in bytes.
     pub(super) fn partition_bytes(&self) -> usize {
-        let joined = self.state.as_ref().map(|state| &state.partitions);
-        joined.into_iter().chain(&self.inherited).map(partitions_bytes).sum()
+        let stored = self.state.as_ref().map_or(0, TransactionMetadata::partition_bytes);
+        stored + self.inherited.as_ref().map_or(0, partitions_bytes)
     }
 }
 

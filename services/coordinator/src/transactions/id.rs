@@ -12,7 +12,6 @@ use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::features::MARKER_HISTORY_LEVEL;
 use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::records::partitions_bytes;
 use thalweg_core::transaction::{
     Answer, Decision, EpochChange, Join, Outcome, ProducerIdentity, TransactionMetadata,
     TransactionPartitions, TransactionState, TransactionalId, requests,
@@ -31,6 +30,7 @@ impl TransactionShard {
         match &call {
             IdCall::Join(Join { who, .. })
             | IdCall::Verify(Join { who, .. })
+            | IdCall::Report(who, _)
             | IdCall::End(End { who, .. }) => self.assume_begun(id, Some(*who), now),
             IdCall::Init(_) | IdCall::Abort => self.assume_begun(id, None, now),
             IdCall::Describe => {}
@@ -46,10 +46,22 @@ impl TransactionShard {
         }
         self.abort_if_recreated(id, &call, now);
         let known = self.ids.get(id).and_then(|entry| entry.state.as_ref());
+        if let IdCall::End(End { who, outcome: Outcome::Commit, replaced_version: Some(version), .. }) = &call
+            && let Some(refused) = requests::refused_writes(known, *who, *version)
+        {
+            let reply = Reply::RefusedWrites(refused.into());
+            return self.reply(id, call_id, Ok(reply), now);
+        }
         let decided = match &call {
             IdCall::Init(init) => requests::init_producer(known, *init, now.wall),
             IdCall::Join(join) => requests::join(known, join, self.max_record_partitions, now.wall),
             IdCall::Verify(join) => requests::verify(known, join, self.max_record_partitions, now.wall),
+            IdCall::Report(who, report) => {
+                // A full shard remembers only that there are refused writes.
+                let free = self.config.max_partition_bytes.saturating_sub(self.partition_bytes);
+                let room = free + known.map_or(0, TransactionMetadata::partition_bytes);
+                requests::report(known, *who, report, room.min(self.max_record_partitions), now.wall)
+            }
             IdCall::End(End { who, outcome, fresh, open_after: Some(open_after), .. }) => {
                 requests::end_in_epoch(known, *who, *outcome, *fresh, (*open_after, self.lease), now.wall)
             }
@@ -90,6 +102,7 @@ impl TransactionShard {
             previous: None,
             last_marker: state.map_or(self.lease.get(), |state| state.last_marker(self.lease)),
             began_after: state.and_then(TransactionMetadata::began_after),
+            has_refused_writes: state.is_some_and(|state| !state.refused.is_empty()),
         }
     }
 
@@ -165,7 +178,7 @@ impl TransactionShard {
         if entry.open_since().is_none() && self.open.len() >= config.max_open {
             return full("open transactions", config.max_open);
         }
-        let bytes = self.partition_bytes + partitions_bytes(&next.partitions) - entry.partition_bytes();
+        let bytes = self.partition_bytes + next.partition_bytes() - entry.partition_bytes();
         if bytes > config.max_partition_bytes {
             return full("bytes of transactions' partitions", config.max_partition_bytes);
         }
@@ -435,6 +448,7 @@ fn reply(call: &IdCall, identity: ProducerIdentity, joined: internal::JoinTransa
         IdCall::Init(_) => Reply::InitProducer(v1::InitProducerResponse { producer_id, producer_epoch }),
         IdCall::End(_) => Reply::EndTransaction(v1::EndTransactionResponse { producer_id, producer_epoch }),
         IdCall::Join(_) | IdCall::Verify(_) => Reply::JoinTransaction(joined),
+        IdCall::Report(..) => Reply::ReportWrites(internal::ReportWritesReply {}),
         IdCall::Abort | IdCall::Describe => Reply::AbortTransaction(v1::AbortTransactionResponse {}),
     }
 }

@@ -243,6 +243,7 @@ impl TransactionShard {
     fn remove_id(&mut self, id: &TransactionalId, now: Now) {
         let write = self.write_state(id);
         if let Some(entry) = self.ids.get_mut(id) {
+            self.partition_bytes -= entry.partition_bytes();
             entry.state = None;
         }
         self.after(write, AfterWrite::Forget(id.clone()), now);

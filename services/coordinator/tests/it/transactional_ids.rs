@@ -60,6 +60,7 @@ fn end_call(id: &str, (producer_id, producer_epoch): Producer, outcome: Transact
         fresh_producer_id: -1,
         leader_markers: None,
         open_after: None,
+        replaced_version: Some(0),
     })
 }
 

@@ -20,6 +20,9 @@ pub trait ControllerCalls: Send + Sync {
     /// The data that all brokers have set aside.
     fn set_aside_data(&self, within: Duration) -> CallFuture<'_, v1::ListSetAsideResponse>;
 
+    /// Whether the controllers were given the cluster's id, as they are after all of them were lost.
+    fn may_have_old_data(&self, within: Duration) -> CallFuture<'_, bool>;
+
     /// Creates an internal topic unless it exists. Returns a metadata version that has it.
     fn create_internal_topic(
         &self,

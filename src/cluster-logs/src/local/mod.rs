@@ -3,6 +3,7 @@
 pub mod acks;
 mod controllers;
 pub mod deliveries;
+mod internal_topics;
 pub mod session_memory;
 mod set_aside;
 

@@ -133,6 +133,10 @@ impl ControllerCalls for MemoryControllers {
         Box::pin(async { Ok(v1::ListSetAsideResponse::default()) })
     }
 
+    fn may_have_old_data(&self, _: Duration) -> CallFuture<'_, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     fn create_internal_topic(&self, topic: InternalTopic, _: Duration) -> CallFuture<'_, MetadataVersion> {
         let name = match topic {
             InternalTopic::Transactions => TRANSACTIONS_TOPIC,

@@ -15,6 +15,7 @@ mod history;
 mod marker;
 mod marker_history;
 pub mod records;
+mod refused_writes;
 pub mod requests;
 mod shared_epoch;
 pub mod state;
@@ -27,6 +28,7 @@ pub use history::History;
 pub use marker::{EndMarker, MARKER_BYTES, Outcome, UNKNOWN_MARKER};
 pub use marker_history::{MarkerHistory, MarkerRun};
 pub use records::TransactionRecord;
+pub use refused_writes::{RefusedWrites, TransactionWrite, WriteKind, WriteReport, WriteTarget};
 pub use requests::{Answer, Decision, Init, Join};
 pub use shared_epoch::{InSharedEpoch, SharedEpoch};
 pub use state::{

@@ -8,6 +8,7 @@ use super::TransactionalId;
 use super::history::History;
 use super::marker::Outcome;
 use super::marker_history::{MarkerHistory, MarkerRun};
+use super::refused_writes::RefusedWrites;
 use super::shared_epoch::SharedEpoch;
 use super::state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
@@ -43,6 +44,7 @@ mod tag {
     /// For each run: producer id, epoch, the number of its last marker, and one byte: 0 for aborts, 1 for commits,
     /// 2 if that is not known.
     pub(super) const MARKER_HISTORY: usize = 1_007;
+    pub(super) const REFUSED_WRITES: usize = 1_008;
     /// A tag of each topic.
     pub(super) const TOPIC_ID: usize = 1_000;
 }
@@ -186,6 +188,9 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
         markers.push(outcome.map_or(2, |outcome| u8::from(outcome == Outcome::Commit)));
     }
     put(tag::MARKER_HISTORY, &markers, markers.is_empty());
+    if metadata.refused.version > 0 {
+        put(tag::REFUSED_WRITES, &metadata.refused.encode(), false);
+    }
     put_varint(to, count);
     to.extend(tags);
 }
@@ -219,6 +224,7 @@ fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordError> {
         history: History::default(),
         shared: None,
         markers: MarkerHistory::default(),
+        refused: RefusedWrites::default(),
         topic_ids,
         timeout_ms,
         state,
@@ -334,6 +340,7 @@ fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Re
                 }
                 metadata.markers = MarkerHistory::of(runs);
             }
+            tag::REFUSED_WRITES => metadata.refused = RefusedWrites::decode(value)?,
             tag::RECREATED_TOPIC => metadata.recreated = TopicName::new(value.text_of(len)?).ok(),
             _ => {}
         }

@@ -5,6 +5,7 @@
 
 use super::marker::Outcome;
 use super::records::partitions_bytes;
+use super::refused_writes::{RefusedWrites, WriteReport};
 use super::state::{
     EpochChange, LAST_PRODUCER_EPOCH, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions,
     TransactionState,
@@ -212,7 +213,7 @@ pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, 
     }
     next.metadata_version = next.metadata_version.max(*metadata_version);
     next.updated_at = now;
-    if partitions_bytes(&next.partitions) > max_bytes {
+    if next.partition_bytes() > max_bytes {
         let message = format!(
             "the transaction would have {} partitions, which do not fit a record of {max_bytes} bytes; write to fewer \
              partitions in one transaction",
@@ -221,6 +222,36 @@ pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, 
         return Err(Refusal::field(ErrorCode::InvalidRequest, "topics", message));
     }
     changed(next)
+}
+
+/// Notes what has become of writes of the transaction of `who`. Changes nothing if that is not the current
+/// identity, so that no other producer can spoil a transaction. `max_bytes` is as for [`join`].
+///
+/// Errors: `UNKNOWN_TRANSACTIONAL_ID`.
+pub fn report(
+    known: Option<&TransactionMetadata>,
+    who: ProducerIdentity,
+    report: &WriteReport,
+    max_bytes: usize,
+    now: Timestamp,
+) -> Decided {
+    let known = existing(known)?;
+    let room = max_bytes.saturating_sub(partitions_bytes(&known.partitions));
+    match known.refused.after(report, room).filter(|_| known.current() == Some(who)) {
+        None => unchanged(who),
+        Some(_) if known.state.decided().is_some() => Ok(WAIT),
+        Some(refused) => changed(TransactionMetadata { refused, updated_at: now, ..known.clone() }),
+    }
+}
+
+/// The refused writes that prevent a commit by `who`. Its broker has found those of `replaced_version` replaced.
+pub fn refused_writes(
+    known: Option<&TransactionMetadata>,
+    who: ProducerIdentity,
+    replaced_version: u32,
+) -> Option<&RefusedWrites> {
+    let refused = &known.filter(|known| known.current() == Some(who))?.refused;
+    (!refused.is_empty() && refused.version != replaced_version).then_some(refused)
 }
 
 /// Commits or aborts a transaction. `fresh` is a producer id that nobody uses, or none.

@@ -5,6 +5,7 @@
 //! each partition knows the number of its last marker, also after a restart.
 
 use super::marker::{Outcome, UNKNOWN_MARKER};
+use super::refused_writes::RefusedWrites;
 use super::state::{ProducerIdentity, TransactionMetadata, TransactionState};
 use crate::{LeaseEpoch, Timestamp};
 
@@ -78,6 +79,7 @@ impl TransactionMetadata {
         let shared = Some(self.with_marker(self.producer, outcome, lease));
         TransactionMetadata {
             shared,
+            refused: RefusedWrites::default(),
             state: TransactionState::preparing(outcome),
             updated_at: now,
             ..self.clone()

@@ -3,6 +3,8 @@
 use super::history::History;
 use super::marker::{EndMarker, Outcome};
 use super::marker_history::MarkerHistory;
+use super::records::partitions_bytes;
+use super::refused_writes::RefusedWrites;
 use super::shared_epoch::SharedEpoch;
 use crate::{
     LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
@@ -176,6 +178,8 @@ pub struct TransactionMetadata {
     pub state: TransactionState,
     /// The partitions of the transaction. Empty in `Empty` and `Complete*`.
     pub partitions: TransactionPartitions,
+    /// The refused writes of the current transaction. It may have some before a partition has opened it.
+    pub refused: RefusedWrites,
     /// The ids of the transaction's topics, as far as the leaders have told them. In `Complete*` those of the
     /// last transaction.
     pub topic_ids: TopicIds,
@@ -201,6 +205,7 @@ impl TransactionMetadata {
             history: History::default(),
             shared: None,
             markers: MarkerHistory::default(),
+            refused: RefusedWrites::default(),
             topic_ids: TopicIds::new(),
             timeout_ms,
             state: TransactionState::Empty,
@@ -290,6 +295,11 @@ impl TransactionMetadata {
         self.partitions.values().map(BTreeSet::len).sum()
     }
 
+    /// The size of the transaction's partitions and refused writes in a record, in bytes.
+    pub fn partition_bytes(&self) -> usize {
+        partitions_bytes(&self.partitions) + self.refused.bytes()
+    }
+
     /// The partitions of the transaction, one by one.
     pub fn each_partition(&self) -> impl Iterator<Item = TopicPartition> {
         let of_topic = |(topic, partitions): (&TopicName, &BTreeSet<PartitionId>)| {
@@ -336,6 +346,7 @@ impl TransactionMetadata {
         TransactionMetadata {
             earlier: earlier.filter(|_| change.is_by_server() && self.last.id == id),
             recreated: None,
+            refused: RefusedWrites::default(),
             history: self.history.with(self.producer, outcome),
             producer: ProducerIdentity { id, epoch: ProducerEpoch(epoch.get().saturating_add(1)) },
             next_producer_id: if epoch >= LAST_PRODUCER_EPOCH { fresh } else { ProducerId::NONE },
@@ -392,6 +403,7 @@ impl TransactionMetadata {
             last,
             earlier,
             recreated,
+            refused: RefusedWrites::default(),
             history,
             change,
             state,

@@ -14,6 +14,7 @@ use thalweg_cluster_logs::retry::LeaderCall;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::delay::{Delay, DelayError, Due, shard_of};
 use thalweg_core::metadata::features::RESCHEDULE_LEVEL;
+use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_core::{ErrorCode, Offset, Timestamp, TopicName};
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::internal::v1::{
@@ -89,7 +90,7 @@ pub async fn describe(
         let here = move |request| delays.describe_shard(request);
         route::call(&delays.local, route::to_shard(shard, until), request, here, there)
     };
-    let answers = try_join_all(shards(known_shards(delays).await, &topic, None).map(ask)).await?;
+    let answers = try_join_all(shards(known_shards(delays).await?, &topic, None).map(ask)).await?;
     let mut topics = inspect::sum(answers.into_iter().flat_map(|answer| answer.topics));
     topics.retain(|one| caller.access.may(Operation::Describe, Resource::topic(&one.topic)));
     Ok(v1::DescribeDelaysResponse { topics })
@@ -114,7 +115,7 @@ pub async fn list(
         .ok_or_else(|| ApiError::invalid("page_token", "pass the next_page_token of an answer"))?;
     let until = until(caller);
     let wanted = &request;
-    let numbers = Vec::from_iter(shards(known_shards(delays).await, &wanted.topic, wanted.partition));
+    let numbers = Vec::from_iter(shards(known_shards(delays).await?, &wanted.topic, wanted.partition));
     let Some(_reading) = delays.answers.try_charge(numbers.len() * MAX_LIST_BYTES) else {
         return Err(ApiError::new(
             ErrorCode::Throttled,
@@ -266,12 +267,9 @@ fn until(caller: &Caller) -> Instant {
 }
 
 /// The number of shards. 0 before the first delayed record.
-async fn known_shards(delays: &Delays) -> u32 {
-    if route::shard_count(delays).is_none() {
-        // Another broker may have stored the first record a moment ago.
-        delays.local.wait_for_current_metadata().await;
-    }
-    route::shard_count(delays).unwrap_or(0)
+async fn known_shards(delays: &Delays) -> Result<u32, ApiError> {
+    delays.local.has_internal_topic(DELAYED_TOPIC).await?;
+    Ok(route::shard_count(delays).unwrap_or(0))
 }
 
 /// The shards that can have records for a partition, or for any. An earlier topic may have had more

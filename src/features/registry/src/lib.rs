@@ -241,7 +241,7 @@ impl Schemas {
         rule: Rule<R, T>,
     ) -> Result<(T, Charge), ApiError> {
         let _admitted = self.admit(&request)?;
-        let current = self.replica.current(caller).await?;
+        let current = self.replica.complete(caller).await?;
         let response = self.work(caller, current, Arc::new(request), rule).await?;
         Ok(self.charged(response))
     }
@@ -263,7 +263,7 @@ impl Schemas {
         };
         let attempts = async {
             while Instant::now() < until {
-                let base = self.replica.current(caller).await?;
+                let base = self.replica.complete(caller).await?;
                 let Change { records, answer } =
                     self.work(caller, Arc::clone(&base), Arc::clone(&request), rule).await?;
                 if records.is_empty() {

@@ -69,7 +69,7 @@ impl Schemas {
                     return Ok(self.charged(response));
                 }
             }
-            let response = run(self.replica.current(caller).await?).await??;
+            let response = run(self.replica.complete(caller).await?).await??;
             Ok(self.charged(response))
         })
     }
@@ -113,7 +113,7 @@ impl Schemas {
             Missed::PerhapsSchema => REGISTRY_WAIT / 5,
             Missed::Schema => REGISTRY_WAIT,
         };
-        match self.replica.current(&caller.within(wait)).await {
+        match self.replica.complete(&caller.within(wait)).await {
             Ok(current) if current.position == recent.position => Ok(result),
             Ok(current) => run(current).await.map(|(result, _)| result),
             Err(_) if missed == Missed::PerhapsSchema => Ok(result),

@@ -160,6 +160,18 @@ impl Replica {
         in_own_task(async move { replica.read_with_proof(&caller).await }).await
     }
 
+    /// Like [`current`](Self::current), for a caller who is told what the state lacks. After a loss of the
+    /// metadata, a broker that the controllers no longer know may have the registry.
+    pub async fn complete(self: &Arc<Self>, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
+        let current = self.current(caller).await?;
+        if current.position.is_none() && self.local.engine.metadata.image().was_recovered() {
+            let message = "the controllers were lost or restored, and brokers that are down may have the registry; \
+                start them. If there is no registry to wait for: thalweg schema configure --begin-empty";
+            return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
+        }
+        Ok(current)
+    }
+
     async fn read_with_proof(&self, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
         let needed = self.state.lock().last_proof_begun + 1;
         let late = |_| {
@@ -287,34 +299,23 @@ impl Replica {
     /// The partition of the registry. `None` if there is certainly none. `was_seen`: this broker has read it
     /// before.
     async fn shard(&self, was_seen: bool) -> Result<Option<TopicPartition>, ApiError> {
-        let engine = &self.local.engine;
-        let find = || {
-            let image = engine.metadata.image();
-            let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal)?;
-            Some(TopicPartition::new(topic.name.clone(), PartitionId(0)))
-        };
-        // Another broker may have created it a moment ago.
-        let is_confirmed = find().is_some() || self.local.wait_for_current_metadata().await;
-        let found = find();
-        let image = engine.metadata.snapshot();
+        let exists = self.local.has_internal_topic(SCHEMAS_TOPIC).await;
+        let image = self.local.engine.metadata.snapshot();
         if (1..SCHEMAS_LEVEL).contains(&image.feature_level()) {
             let message = format!(
                 "schemas need feature level {SCHEMAS_LEVEL}; raise it with: thalweg cluster features upgrade"
             );
             return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
         }
-        let is_set_aside = || {
-            engine.replicas.logs().set_aside().iter().any(|log| log.partition.topic.as_str() == SCHEMAS_TOPIC)
-        };
-        let why = match found {
-            None if !is_confirmed => "the controllers do not tell whether the registry exists; retry",
-            None if was_seen || is_set_aside() => {
-                "the controllers have lost the registry's topic, and it is not restored yet; \
-                 see: thalweg cluster set-aside list"
-            }
-            found => return Ok(found),
-        };
-        Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, why))
+        if !exists? && !was_seen {
+            return Ok(None);
+        }
+        let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal).ok_or_else(|| {
+            let message = "the controllers have lost the registry's topic, and it is not restored yet; \
+                see: thalweg cluster set-aside list";
+            ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+        })?;
+        Ok(Some(TopicPartition::new(topic.name.clone(), PartitionId(0))))
     }
 }
 

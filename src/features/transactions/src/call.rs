@@ -4,16 +4,16 @@
 //! producer epoch or a number of its own, by which the coordinator recognises a repeated call. An operator's
 //! abort may not be repeated, because the producer may have begun its next transaction.
 
-use super::{check, shards};
+use super::{check, replaced, shards};
 use crate::Transactions;
-use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::caller::{Caller, Protocol};
 use thalweg_cluster_logs::local::time_left;
-use thalweg_cluster_logs::transaction::{check_producer, check_transactional_id};
+use thalweg_cluster_logs::transaction::{Transaction, check_transactional_id};
 use thalweg_coordination::{Repeat, Subject, unexpected_reply};
 use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::transaction::TransactionalId;
 use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
-use thalweg_core::{ProducerId, Retriable, TopicPartition};
+use thalweg_core::transaction::{Outcome, TransactionalId};
+use thalweg_core::{ErrorCode, ProducerId, Retriable, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -92,18 +92,89 @@ async fn decide(
     leader_markers: Option<internal::LeaderMarkers>,
     open_after: Option<i32>,
 ) -> Result<v1::EndTransactionResponse, ApiError> {
-    let id = check_transactional_id(&request.transactional_id, "transactional_id")?;
-    check_producer(request.producer_id, request.producer_epoch)?;
-    check::outcome(request.outcome)?;
+    let transaction =
+        Transaction::named(&request.transactional_id, request.producer_id, request.producer_epoch)?;
+    let outcome = check::outcome(request.outcome)?;
     shards::check_topic(transactions).await?;
     let is_last_epoch = request.producer_epoch >= i32::from(LAST_PRODUCER_EPOCH.get());
     let fresh_producer_id =
         if is_last_epoch { fresh_producer_id(transactions, caller.until()).await?.get() } else { -1 };
-    let call =
-        internal::EndTransaction { request: Some(request), fresh_producer_id, leader_markers, open_after };
+    let needs_all_writes = outcome == Outcome::Commit && caller.protocol != Protocol::Kafka;
+    let mut call = internal::EndTransaction {
+        request: Some(request),
+        fresh_producer_id,
+        leader_markers,
+        open_after,
+        replaced_version: needs_all_writes.then_some(0),
+    };
+    let caller = &caller.within(caller.timeout);
+    if needs_all_writes {
+        transactions.reports.wait_until_sent(&transaction, caller.until()).await?;
+    }
+    loop {
+        let refused = match ask_to_end(transactions, caller, &transaction.id, call.clone()).await? {
+            Reply::EndTransaction(answer) => return Ok(answer),
+            Reply::RefusedWrites(refused) => refused,
+            _ => return Err(unexpected_reply()),
+        };
+        let version = refused.version;
+        match replaced::find_missing(transactions, &transaction, refused, caller.until()).await? {
+            None => call.replaced_version = Some(version),
+            Some(cause) => {
+                return abort_incomplete(transactions, caller, &transaction.id, call, &cause).await;
+            }
+        }
+    }
+}
+
+/// Aborts a transaction in place of its commit, and returns the answer to the commit.
+async fn abort_incomplete(
+    transactions: &Transactions,
+    caller: &Caller,
+    id: &TransactionalId,
+    commit: internal::EndTransaction,
+    cause: &str,
+) -> Result<v1::EndTransactionResponse, ApiError> {
+    let mut abort = commit.clone();
+    abort.request.iter_mut().for_each(|request| request.set_outcome(v1::TransactionOutcome::Abort));
+    match ask_to_end(transactions, caller, id, abort).await {
+        Ok(_) => {
+            let message =
+                format!("the transaction was aborted, because {cause}; abort it too, and begin again");
+            Err(ApiError::new(ErrorCode::TransactionAborted, message))
+        }
+        // Another attempt has committed it meanwhile.
+        Err(error) if error.code == ErrorCode::InvalidTransactionState => {
+            match ask_to_end(transactions, caller, id, commit).await? {
+                Reply::EndTransaction(answer) => Ok(answer),
+                _ => Err(unexpected_reply()),
+            }
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn ask_to_end(
+    transactions: &Transactions,
+    caller: &Caller,
+    id: &TransactionalId,
+    call: internal::EndTransaction,
+) -> Result<Reply, ApiError> {
     let call = Call::EndTransaction(call);
-    match transactions.coordinators.ask(caller, Subject::Transaction(&id), call, Repeat::Safe).await? {
-        (Reply::EndTransaction(answer), _) => Ok(answer),
+    Ok(transactions.coordinators.ask(caller, Subject::Transaction(id), call, Repeat::Safe).await?.0)
+}
+
+/// Tells the coordinator what has become of writes.
+pub async fn report_writes(
+    transactions: &Transactions,
+    caller: &Caller,
+    id: &TransactionalId,
+    call: internal::ReportWrites,
+) -> Result<(), ApiError> {
+    shards::check_topic(transactions).await?;
+    let call = Call::ReportWrites(call);
+    match transactions.coordinators.ask(caller, Subject::Transaction(id), call, Repeat::Safe).await? {
+        (Reply::ReportWrites(_), _) => Ok(()),
         _ => Err(unexpected_reply()),
     }
 }

@@ -55,6 +55,9 @@ pub async fn join(
     if transactions.owners.is_enforced() {
         transactions.producers.confirm(transaction);
     }
+    if joined.has_refused_writes {
+        transactions.reports.note_refused_writes(transaction);
+    }
     Ok(joined)
 }
 

@@ -8,7 +8,7 @@
 //!   the partitions' leaders ─► markers: end the transaction in the log ◄─────────┘
 //! ```
 //! If a marker gets lost, `outcomes` asks the coordinator for it. If nobody knows it, an operator uses
-//! `resolve`.
+//! `resolve`. `watched` keeps a transaction with a refused write from being committed.
 #![forbid(unsafe_code)]
 
 mod at_leaders;
@@ -24,14 +24,19 @@ mod outcomes;
 mod partition;
 mod producer_ids;
 mod producers;
+mod replaced;
+mod reports;
 mod resolve;
 mod shards;
+mod watched;
 
 pub use marker_counts::MarkerCounts;
 pub use partition::producer_state;
+pub use watched::{WatchedOffsets, WatchedRecords};
 
 use futures_util::future::BoxFuture;
 use producers::TransactionalProducers;
+use reports::Reports;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::api::DEFAULT_TIMEOUT;
@@ -73,6 +78,7 @@ pub struct Transactions {
     marker_counts: MarkerCounts,
     /// The transactional ids of the producers that write here.
     producers: TransactionalProducers,
+    reports: Reports,
 }
 
 impl Transactions {
@@ -91,6 +97,7 @@ impl Transactions {
             owners,
             marker_counts: MarkerCounts::default(),
             producers: TransactionalProducers::default(),
+            reports: Reports::new(),
         }
     }
 
@@ -208,6 +215,15 @@ impl Transactions {
         deadline: Option<Instant>,
     ) -> CallFuture<'_, internal::WriteMarkersResponse> {
         Box::pin(markers::write(self, request, deadline))
+    }
+
+    /// Serves another broker's CountRecords. `deadline` is the time by which the response must be sent.
+    pub fn serve_count_records<'a>(
+        &'a self,
+        request: &'a internal::CountRecordsRequest,
+        deadline: Option<Instant>,
+    ) -> CallFuture<'a, internal::CountRecordsResponse> {
+        Box::pin(replaced::count_records(&self.engine, request, self.local.until(deadline)))
     }
 
     /// Looks for transactions with a missing marker once per `interval`, until the shutdown.

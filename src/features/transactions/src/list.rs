@@ -36,7 +36,7 @@ pub async fn list(
     if !request.page_token.is_empty() {
         check_transactional_id(&request.page_token, "page_token")?;
     }
-    if !shards::has_topic(transactions) {
+    if !shards::exists(transactions).await? {
         // No transactional id was used yet.
         return Ok((v1::ListTransactionsResponse::default(), transactions.answers.charge(0)));
     }

@@ -111,7 +111,7 @@ pub async fn ask(
 ) -> (Vec<Option<internal::FoundOutcome>>, Option<ApiError>) {
     let ask_shard = |shard| call::find_outcomes(transactions, caller, shard, asked.clone());
     let mut known = vec![None; asked.len()];
-    let mut failed = None;
+    let mut failed = shards::exists(transactions).await.err();
     for answer in join_all(shards::all(transactions).into_iter().map(ask_shard)).await {
         for found in answer.map_err(|error| failed = Some(error)).unwrap_or_default() {
             if let Some(slot) = known.get_mut(found.index as usize) {

@@ -10,8 +10,15 @@ use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
 /// Whether this broker's metadata has the topic.
-pub fn has_topic(transactions: &Transactions) -> bool {
+fn has_topic(transactions: &Transactions) -> bool {
     transactions.engine.metadata.image().topic(TRANSACTIONS_TOPIC).is_some()
+}
+
+/// Whether the cluster has the topic.
+///
+/// Errors: `COORDINATOR_NOT_AVAILABLE` if nobody can tell yet.
+pub async fn exists(transactions: &Transactions) -> Result<bool, ApiError> {
+    transactions.local.has_internal_topic(TRANSACTIONS_TOPIC).await
 }
 
 /// All shards. None before the topic exists.
@@ -32,16 +39,8 @@ pub async fn check_topic(transactions: &Transactions) -> Result<(), ApiError> {
         return Ok(());
     }
     check_level(transactions, TRANSACTIONS_LEVEL)?;
-    // The id may have been created through another broker a moment ago.
-    transactions.local.wait_for_current_metadata().await;
-    if has_topic(transactions) {
+    if exists(transactions).await? {
         return Ok(());
-    }
-    // After a loss of the metadata, the controllers restore the topic from what the brokers have set aside.
-    let set_aside = transactions.engine.replicas.logs().set_aside();
-    if set_aside.iter().any(|log| log.partition.topic.as_str() == TRANSACTIONS_TOPIC) {
-        let message = "the states of transactions are set aside and not restored yet; retry";
-        return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
     }
     let message =
         "no transactional id was used in this cluster yet. A producer creates one with InitProducer";

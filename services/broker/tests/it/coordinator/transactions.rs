@@ -10,15 +10,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use thalweg_core::group::Change;
 use thalweg_core::metadata::Refusal;
-use thalweg_core::transaction::requests::{abort, end, init_producer, join};
+use thalweg_core::transaction::requests::{abort, end, init_producer, join, refused_writes, report};
 use thalweg_core::transaction::{
     Answer, Decision, Init, Join, Outcome, ProducerIdentity, TransactionMetadata, TransactionPartitions,
-    TransactionState,
+    TransactionState, WriteReport,
 };
 use thalweg_core::{
     ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tokio::sync::watch;
@@ -229,24 +230,47 @@ impl FakeCoordinator {
         let rule = |known: Option<&TransactionMetadata>| join(known, &wanted, MAX_PARTITIONS_BYTES, now());
         transactions.decide(&call.transactional_id, within, rule).await?;
         transactions.holds_joins.subscribe().wait_for(|holds| !holds).await.unwrap();
-        Ok(internal::JoinTransactionReply::default())
+        let has_refused_writes = !transactions.get(&call.transactional_id).refused.is_empty();
+        Ok(internal::JoinTransactionReply { has_refused_writes, ..Default::default() })
+    }
+
+    pub(super) async fn report_writes(
+        &self,
+        call: internal::ReportWrites,
+        within: Duration,
+    ) -> Result<internal::ReportWritesReply, ApiError> {
+        let who = identity(call.producer_id, call.producer_epoch);
+        let writes = WriteReport {
+            refused: call.refused.into_iter().map(Into::into).collect(),
+            accepted: call.accepted.into_iter().map(Into::into).collect(),
+        };
+        let rule =
+            |known: Option<&TransactionMetadata>| report(known, who, &writes, MAX_PARTITIONS_BYTES, now());
+        self.groups.transactions.decide(&call.transactional_id, within, rule).await?;
+        Ok(internal::ReportWritesReply {})
     }
 
     pub(super) async fn end_transaction(
         &self,
         call: internal::EndTransaction,
         within: Duration,
-    ) -> Result<v1::EndTransactionResponse, ApiError> {
+    ) -> Result<Reply, ApiError> {
         let request = call.request.unwrap();
         let who = identity(request.producer_id, request.producer_epoch);
         let outcome = match request.outcome() {
             v1::TransactionOutcome::Commit => Outcome::Commit,
             _ => Outcome::Abort,
         };
+        let known = self.groups.transactions.ids.lock().unwrap().get(&request.transactional_id).cloned();
+        let version = call.replaced_version.filter(|_| outcome == Outcome::Commit);
+        if let Some(refused) = version.and_then(|version| refused_writes(known.as_ref(), who, version)) {
+            return Ok(Reply::RefusedWrites(refused.into()));
+        }
         let fresh = ProducerId(call.fresh_producer_id);
         let rule = |known: Option<&TransactionMetadata>| end(known, who, outcome, fresh, now());
         let next = self.groups.transactions.decide(&request.transactional_id, within, rule).await?;
-        Ok(v1::EndTransactionResponse { producer_id: next.id.get(), producer_epoch: next.epoch.get().into() })
+        let (producer_id, producer_epoch) = (next.id.get(), next.epoch.get().into());
+        Ok(Reply::EndTransaction(v1::EndTransactionResponse { producer_id, producer_epoch }))
     }
 
     pub(super) async fn abort_transaction(

@@ -105,7 +105,7 @@ async fn a_transaction_has_a_limit_of_partitions() {
         }
     }
     assert_eq!(refused, Some(ErrorCode::InvalidRequest));
-    producer.commit().await.unwrap();
+    assert_eq!(code(producer.commit().await), ErrorCode::TransactionAborted);
 }
 
 #[tokio::test]

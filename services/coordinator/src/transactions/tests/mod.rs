@@ -4,6 +4,7 @@
 mod leader_markers;
 mod outcomes;
 mod random;
+mod refused_writes;
 
 use super::call::{End, LeaderMarkers};
 use super::*;
@@ -218,6 +219,7 @@ pub(super) fn end_at_leader(who: ProducerIdentity, outcome: Outcome, leader: Lea
         trace_context: None,
         leader,
         open_after: None,
+        replaced_version: Some(0),
         rules: crate::shard::Rules::Own,
     })
 }

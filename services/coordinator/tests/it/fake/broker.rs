@@ -170,7 +170,7 @@ impl ProducerService for FakeBroker {
                 Err(error) => Outcome::Error(error.to_proto()),
             };
             let ack =
-                v1::ProduceStreamAck { correlation_id: id, outcome: Some(outcome), next_transaction: None };
+                v1::ProduceStreamAck { correlation_id: id, outcome: Some(outcome), ..Default::default() };
             v1::ProduceStreamResponse { event: Some(Event::Ack(ack)) }
         };
         let (answers, answered) = mpsc::channel(64);
@@ -274,6 +274,13 @@ impl TransactionMarkerService for FakeBroker {
             }
         }
         Ok(Response::new(internal::WriteMarkersResponse { results }))
+    }
+
+    async fn count_records(
+        &self,
+        _: Request<internal::CountRecordsRequest>,
+    ) -> Result<Response<internal::CountRecordsResponse>, Status> {
+        unreachable!("only brokers make this call")
     }
 }
 

@@ -28,6 +28,7 @@ fn committed() -> TransactionMetadata {
         started_at: Timestamp(0x0A00),
         shared: None,
         markers: Default::default(),
+        refused: Default::default(),
     }
 }
 

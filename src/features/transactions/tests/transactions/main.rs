@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_cluster_logs::hooks::{JoinMode, TransactionHook, WriteHooks};
-use thalweg_cluster_logs::testing::{MemoryBroker, client, no_hooks, transactional_batch};
+use thalweg_cluster_logs::testing::{MemoryBroker, client, client_denied, no_hooks, transactional_batch};
 use thalweg_cluster_logs::transaction::Transaction;
 use thalweg_coordination::testing::from_fn;
 use thalweg_coordination::unexpected_reply;
-use thalweg_core::access::Principal;
+use thalweg_core::access::{Operation, Principal, Resource};
 use thalweg_core::{ErrorCode, ProducerId};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
-use thalweg_transactions::{ProducerOwners, Transactions};
+use thalweg_transactions::{ProducerOwners, Transactions, WatchedRecords};
 
 const TOPIC: &str = "orders";
 const TRANSACTIONAL_ID: &str = "billing";
@@ -163,4 +163,19 @@ async fn an_abort_in_one_partition_waits_for_a_leader() {
 
     let error = fixture.transactions.abort_transaction(&caller, request).await.unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidTransactionState);
+}
+
+#[test]
+fn only_a_caller_that_may_use_the_transactional_id_can_spoil_its_transaction() {
+    let request = v1::ProduceRequest {
+        topic: TOPIC.into(),
+        partition: Some(0),
+        payload: Some(Payload::RecordBatch(transactional_batch(BOUND_ID, &["a"]))),
+        transactional_id: TRANSACTIONAL_ID.into(),
+        ..Default::default()
+    };
+    let is_reported =
+        |denied| WatchedRecords::of(&client_denied(Operation::Write, denied), &request).is_some();
+    assert!(is_reported(Resource::topic(TOPIC)));
+    assert!(!is_reported(Resource::transactional_id(TRANSACTIONAL_ID)));
 }

@@ -1,0 +1,46 @@
+//! The unary writes that can belong to a transaction. It learns of each refusal, also for a missing right.
+
+use super::{Answer, Operations, checked};
+use crate::access::Caller;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_proto::v1;
+use thalweg_transactions::{WatchedOffsets, WatchedRecords};
+
+impl Operations {
+    /// Serves a [`v1::ProduceRequest`], if the caller has the rights for it.
+    pub fn produce<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ProduceRequest,
+    ) -> CallFuture<'a, Answer<v1::ProduceResponse>> {
+        Box::pin(async move {
+            let watched = WatchedRecords::of(caller, &request);
+            let answer =
+                checked(caller, "produce", request, |request| self.logs.produce(caller, request)).await;
+            if let Some(watched) = watched {
+                let outcome = answer.as_ref().map(|answer| &answer.message);
+                Box::pin(watched.report(&self.transactions, caller, outcome)).await;
+            }
+            answer
+        })
+    }
+
+    /// Serves a [`v1::AddOffsetsRequest`], if the caller has the rights for it.
+    pub fn add_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::AddOffsetsRequest,
+    ) -> CallFuture<'a, Answer<v1::AddOffsetsResponse>> {
+        Box::pin(async move {
+            let watched = WatchedOffsets::of(caller, &request);
+            let work = |request| self.groups.add_offsets(caller, request);
+            let answer = checked(caller, "add_offsets", request, work).await;
+            if let Some(watched) = watched {
+                watched
+                    .report(&self.transactions, caller, answer.as_ref().map(|answer| &answer.message))
+                    .await;
+            }
+            answer
+        })
+    }
+}
