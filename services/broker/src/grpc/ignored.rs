@@ -1,11 +1,11 @@
-//! Warnings about fields that have no effect without another field. Released versions accept such requests, so
-//! they are not refused. The answer has one header `thalweg-warning` for each sentence.
+//! Finds fields that have no effect without another field. Such a request is refused if it would read or commit
+//! at another position than its caller means. Otherwise the answer has one header `thalweg-warning` for each field.
 
 use crate::access::Caller;
 use crate::operations::Operations;
 use thalweg_cluster_logs::api::allows_any_broker;
 use thalweg_proto::error::WARNING_HEADER;
-use thalweg_proto::v1;
+use thalweg_proto::{ApiError, v1};
 use tonic::{Response, Status};
 
 /// The most missing topics that are named.
@@ -27,6 +27,14 @@ pub fn warn<T>(answer: &mut Response<T>, warnings: Warnings) {
 fn ignored<const N: usize>(rules: [(bool, &str, &str); N]) -> Warnings {
     let broken = rules.into_iter().filter(|(applies, ..)| *applies);
     broken.map(|(_, field, when)| format!("{field} has no effect {when}")).collect()
+}
+
+/// The error for the first rule that applies. The rules are as for [`ignored`].
+fn refuse<const N: usize>(rules: [(bool, &str, &str); N]) -> Result<(), ApiError> {
+    match rules.into_iter().find(|(applies, ..)| *applies) {
+        Some((_, field, when)) => Err(ApiError::invalid(field, format!("{field} has no effect {when}"))),
+        None => Ok(()),
+    }
 }
 
 pub fn produce(request: &v1::ProduceRequest) -> Warnings {
@@ -57,16 +65,16 @@ pub fn log_once() -> impl FnMut(&Result<v1::ProduceStreamRequest, Status>) {
     }
 }
 
-pub fn init_producer(request: &v1::InitProducerRequest) -> Warnings {
+pub fn init_producer(request: &v1::InitProducerRequest) -> Result<(), ApiError> {
     let has_epoch = request.producer_epoch.is_some_and(|epoch| epoch > 0);
-    ignored([(has_epoch && request.producer_id.is_none(), "producer_epoch", "without producer_id")])
+    refuse([(has_epoch && request.producer_id.is_none(), "producer_epoch", "without producer_id")])
 }
 
-pub fn list_offsets(request: &v1::ListOffsetsRequest) -> Warnings {
+pub fn list_offsets(request: &v1::ListOffsetsRequest) -> Result<(), ApiError> {
     let has_unused_offset = |wanted: &v1::ListOffsetsPartition| {
         wanted.from_offset != 0 && wanted.spec() != v1::OffsetSpec::NextRecord
     };
-    ignored([
+    refuse([
         (request.partitions.iter().any(has_unused_time), "timestamp_ms", "without OFFSET_SPEC_TIMESTAMP"),
         (request.partitions.iter().any(has_unused_offset), "from_offset", "without OFFSET_SPEC_NEXT_RECORD"),
     ])
@@ -76,9 +84,9 @@ fn has_unused_time(position: &v1::ListOffsetsPartition) -> bool {
     position.timestamp_ms > 0 && position.spec() != v1::OffsetSpec::Timestamp
 }
 
-pub fn tail(request: &v1::TailRequest) -> Warnings {
+pub fn tail(request: &v1::TailRequest) -> Result<(), ApiError> {
     let is_not = |start| request.start() != start;
-    ignored([
+    refuse([
         (request.offset != 0 && is_not(v1::TailStart::Offset), "offset", "without TAIL_START_OFFSET"),
         (
             request.timestamp_ms != 0 && is_not(v1::TailStart::Timestamp),
@@ -88,14 +96,10 @@ pub fn tail(request: &v1::TailRequest) -> Warnings {
     ])
 }
 
-pub fn leave(request: &v1::LeaveRequest) -> Warnings {
-    ignored([(request.for_now && request.instance_id.is_empty(), "for_now", "without instance_id")])
-}
-
-pub fn commit_offsets(request: &v1::CommitOffsetsRequest) -> Warnings {
+pub fn commit_offsets(request: &v1::CommitOffsetsRequest) -> Result<(), ApiError> {
     let (is_outside, number, life) =
         (request.member_id.is_empty(), request.commit_number, request.commit_life);
-    ignored([
+    refuse([
         (is_outside && request.member_epoch > 0, "member_epoch", "without member_id"),
         (is_outside && !request.instance_id.is_empty(), "instance_id", "without member_id"),
         (number.is_some() && life.is_none(), "commit_number", "without commit_life"),
@@ -103,17 +107,17 @@ pub fn commit_offsets(request: &v1::CommitOffsetsRequest) -> Warnings {
     ])
 }
 
-pub fn add_offsets(request: &v1::AddOffsetsRequest) -> Warnings {
-    request.commit.as_ref().map(commit_offsets).unwrap_or_default()
+pub fn add_offsets(request: &v1::AddOffsetsRequest) -> Result<(), ApiError> {
+    request.commit.as_ref().map_or(Ok(()), commit_offsets)
 }
 
-pub fn fetch_offsets(request: &v1::FetchOffsetsRequest) -> Warnings {
-    ignored([(request.member_id.is_empty() && request.member_epoch > 0, "member_epoch", "without member_id")])
+pub fn fetch_offsets(request: &v1::FetchOffsetsRequest) -> Result<(), ApiError> {
+    refuse([(request.member_id.is_empty() && request.member_epoch > 0, "member_epoch", "without member_id")])
 }
 
-pub fn reset_offsets(request: &v1::ResetOffsetsRequest) -> Warnings {
-    let Some(v1::reset_offsets_request::To::Position(position)) = &request.to else { return Vec::new() };
-    ignored([
+pub fn reset_offsets(request: &v1::ResetOffsetsRequest) -> Result<(), ApiError> {
+    let Some(v1::reset_offsets_request::To::Position(position)) = &request.to else { return Ok(()) };
+    refuse([
         (has_unused_time(position), "position.timestamp_ms", "without OFFSET_SPEC_TIMESTAMP"),
         (!position.topic.is_empty(), "position.topic", "here; name the topics in topics"),
         (position.partition != 0, "position.partition", "here; name the partitions in topics"),
@@ -139,14 +143,18 @@ mod tests {
         let from = |start: v1::TailStart| {
             tail(&v1::TailRequest { start: start.into(), offset: 7, ..Default::default() })
         };
-        assert_eq!(from(v1::TailStart::Unspecified), ["offset has no effect without TAIL_START_OFFSET"]);
-        assert!(from(v1::TailStart::Offset).is_empty());
+        assert_eq!(
+            from(v1::TailStart::Unspecified).unwrap_err().message,
+            "offset has no effect without TAIL_START_OFFSET"
+        );
+        assert!(from(v1::TailStart::Offset).is_ok());
         let position = v1::ListOffsetsPartition { topic: "t".into(), timestamp_ms: 5, ..Default::default() };
         let to = Some(v1::reset_offsets_request::To::Position(position));
-        assert_eq!(reset_offsets(&v1::ResetOffsetsRequest { to, ..Default::default() }).len(), 2);
+        let error = reset_offsets(&v1::ResetOffsetsRequest { to, ..Default::default() }).unwrap_err();
+        assert_eq!(error.field.as_deref(), Some("position.timestamp_ms"));
         let direct = v1::ProduceRequest { routing: v1::Routing::LeaderOnly.into(), ..Default::default() };
         assert_eq!(produce_on_stream(&direct, true), ["routing has no effect after the first request"]);
         assert!(produce_on_stream(&direct, false).is_empty());
-        assert!(commit_offsets(&v1::CommitOffsetsRequest::default()).is_empty());
+        assert!(commit_offsets(&v1::CommitOffsetsRequest::default()).is_ok());
     }
 }

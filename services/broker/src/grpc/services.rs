@@ -25,7 +25,7 @@ use thalweg_proto::v1::transaction_service_server::TransactionService;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Implements a service. Each method in the `unary` list calls the operation of its name. A function after a
-/// method finds the [`ignored`] fields of its request. The items after the list become a part of the
+/// method refuses the [`ignored`] fields of its request. The items after the list become a part of the
 /// implementation as they are.
 macro_rules! service {
     (impl $Service:ident {
@@ -38,11 +38,10 @@ macro_rules! service {
                 let mut caller = self.caller_of(&request)?;
                 let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
                 caller.fails_on_any_error = on_failed == OnFailedItem::Fail;
-                let mut warnings = ignored::Warnings::new();
-                $(warnings.extend($ignored(request.get_ref()));)?
+                $($ignored(request.get_ref())?;)?
                 let answer = self.operations.$method(&caller, normalized(caller.source, request.into_inner())).await?;
-                warnings.extend(on_failed.check(stringify!($Answer), &answer.message)?);
-                Ok(respond(answer, warnings))
+                let warning = on_failed.check(stringify!($Answer), &answer.message)?;
+                Ok(respond(answer, Vec::from_iter(warning)))
             })+
 
             $($other)*
@@ -245,7 +244,8 @@ service!(impl ConsumerService {
         &self,
         request: Request<v1::TailRequest>,
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
-        let (caller, warnings) = (self.caller_of(&request)?, ignored::tail(request.get_ref()));
+        let caller = self.caller_of(&request)?;
+        ignored::tail(request.get_ref())?;
         let is_for_http_api = request.extensions().get::<thalweg_http::Admission>().is_some();
         let request = normalized(caller.source, request.into_inner());
         let message = if is_for_http_api {
@@ -253,7 +253,7 @@ service!(impl ConsumerService {
         } else {
             self.operations.tail(&caller, request).await?
         };
-        Ok(respond(Answer { message, charge: None }, warnings))
+        Ok(Response::new(message))
     }
 });
 
@@ -261,7 +261,7 @@ service!(impl GroupService {
     unary {
         poll(v1::PollRequest) -> v1::PollResponse;
         heartbeat(v1::HeartbeatRequest) -> v1::HeartbeatResponse;
-        leave(v1::LeaveRequest) -> v1::LeaveResponse, ignored::leave;
+        leave(v1::LeaveRequest) -> v1::LeaveResponse;
         commit_offsets(v1::CommitOffsetsRequest) -> v1::CommitOffsetsResponse, ignored::commit_offsets;
         fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse, ignored::fetch_offsets;
         list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
