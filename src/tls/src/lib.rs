@@ -25,7 +25,7 @@ pub use expiry::Expiry;
 pub use files::decode_text;
 pub use foreign::ForeignTls;
 pub use load::{ServerOptions, trusted_cas};
-pub use name::principal;
+pub use name::{OWN_CA_NAME, principal};
 pub use read_ahead::ReadAhead;
 pub use reload::Tls;
 

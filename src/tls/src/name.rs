@@ -1,5 +1,6 @@
 //! The names in a certificate: which one is a client's principal, and which ones make it a server's.
 
+use std::net::IpAddr;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
@@ -8,6 +9,9 @@ use crate::certificate::Certificate;
 /// How SPIFFE ids begin.
 const SPIFFE: &str = "spiffe://";
 
+/// The name of every CA that `thalweg cert` creates. Such a CA signs only for Thalweg.
+pub const OWN_CA_NAME: &str = "Thalweg CA";
+
 /// The names of a certificate. Host names are in small letters.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
@@ -15,6 +19,8 @@ pub(crate) struct Names {
     hosts: Vec<String>,
     addresses: Vec<String>,
     common_names: Vec<String>,
+    /// Whether its issuer has the name [`OWN_CA_NAME`].
+    is_from_own_ca: bool,
 }
 
 /// The principal that a certificate proves: its SPIFFE id, or `cert:NAME`. `None` if it has no name, or several
@@ -33,6 +39,10 @@ fn is_spiffe_id(name: &str) -> bool {
     name.get(..SPIFFE.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SPIFFE))
 }
 
+fn is_loopback(name: &str) -> bool {
+    name == "localhost" || name.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
 impl Names {
     /// The names of a certificate; none if it is damaged.
     pub(crate) fn of(der: &CertificateDer<'_>) -> Names {
@@ -48,6 +58,7 @@ impl Names {
             hosts: checked.valid_dns_names().map(str::to_ascii_lowercase).collect(),
             addresses: fields.addresses.iter().map(ToString::to_string).collect(),
             common_names: fields.subject.common_names.iter().map(|name| name.to_ascii_lowercase()).collect(),
+            is_from_own_ca: fields.issuer.common_names == [OWN_CA_NAME],
         }
     }
 
@@ -102,7 +113,11 @@ impl ServerNames {
     pub(crate) fn check(&self, names: &Names) -> Result<(), &'static str> {
         match self {
             ServerNames::Shared(own) => {
-                let own = own.identifying();
+                let mut own = own.identifying();
+                // A CA that also signs for other systems gives loopback names to anybody.
+                if !names.is_from_own_ca && !own.iter().all(|name| is_loopback(name)) {
+                    own.retain(|name| !is_loopback(name));
+                }
                 let is_shared = names.identifying().iter().any(|name| own.contains(name));
                 is_shared.then_some(()).ok_or(
                     "shares no name with this server's: list the names of all servers in --tls-server-names",
@@ -163,9 +178,9 @@ mod tests {
         let (ours, theirs) = ("spiffe://example.com/thalweg", "spiffe://example.com/shop");
 
         let shared = ServerNames::Shared(names(&["broker-1", "10.0.0.1", "localhost"], &[]));
-        assert!(
-            is_server(&shared, &["broker-2", "localhost"], &[]) && is_server(&shared, &["10.0.0.1"], &[])
-        );
+        assert!(is_server(&shared, &["10.0.0.1"], &[]) && !is_server(&shared, &["shop", "localhost"], &[]));
+        assert!(shared.check(&Names::of(&certificate(OWN_CA_NAME, &["broker-2", "localhost"], &[]))).is_ok());
+        assert!(is_server(&ServerNames::Shared(names(&["localhost"], &[])), &["localhost"], &[]));
         assert!(!is_server(&shared, &["shop"], &[]) && !is_server(&shared, &["localhost"], &[theirs]));
         let shared = ServerNames::Shared(names(&["localhost"], &[ours]));
         assert!(is_server(&shared, &["broker-2"], &[ours]) && !is_server(&shared, &["localhost"], &[theirs]));
