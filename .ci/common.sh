@@ -4,7 +4,7 @@ source .ci/env.sh
 source .ci/steps.sh
 
 # The commits of the releases that upgrades and programs are tested with, from the first to the latest.
-releases=(6632d19 d6024d5 d9270c01 7d67388f)
+releases=(6632d19 d6024d5 d9270c01 7d67388f a20ef8d2)
 # shellcheck disable=SC2034  # The scripts that load this file use it.
 latest_release=${releases[-1]}
 

@@ -1,5 +1,5 @@
 //! Data folders of released versions must open completely: records, topics, settings, the groups' offsets,
-//! transactions, access control, tiered records, schemas, queues and delayed records.
+//! transactions, access control, tiered records, schemas, queues, delayed records, mirrors and backups.
 
 use crate::access_control::kafka_logins::scram;
 use crate::delays::{now_ms, texts};
@@ -18,6 +18,8 @@ use tokio::net::TcpStream;
 const RETENTION: &str = "36500d";
 /// The start of 1 January 2028 in UTC, in milliseconds. The stored delayed record is due on that day.
 const DUE_DAY_MS: i64 = 1_830_297_600_000;
+/// The start of 6 January 2027 in UTC, in milliseconds. On that day, the stored deleted topic is purged.
+const PURGE_DAY_MS: i64 = 1_799_193_600_000;
 /// The length of a day, in milliseconds.
 const DAY_MS: i64 = 86_400_000;
 
@@ -62,14 +64,17 @@ struct Release {
     has_kafka: bool,
     /// Whether the data has a queue, and also a tiered topic, schemas and delayed records.
     has_queue: bool,
+    /// Whether the data has a mirror, and also a message id, a deleted topic and a restore point.
+    has_mirror: bool,
 }
 
 /// The releases, from the first to the latest.
-const RELEASES: [Release; 4] = [
-    Release { commit: "6632d19", is_secured: false, has_kafka: false, has_queue: false },
-    Release { commit: "d6024d5", is_secured: true, has_kafka: false, has_queue: false },
-    Release { commit: "d9270c01", is_secured: true, has_kafka: true, has_queue: false },
-    Release { commit: "7d67388f", is_secured: true, has_kafka: true, has_queue: true },
+const RELEASES: [Release; 5] = [
+    Release { commit: "6632d19", is_secured: false, has_kafka: false, has_queue: false, has_mirror: false },
+    Release { commit: "d6024d5", is_secured: true, has_kafka: false, has_queue: false, has_mirror: false },
+    Release { commit: "d9270c01", is_secured: true, has_kafka: true, has_queue: false, has_mirror: false },
+    Release { commit: "7d67388f", is_secured: true, has_kafka: true, has_queue: true, has_mirror: false },
+    Release { commit: "a20ef8d2", is_secured: true, has_kafka: true, has_queue: true, has_mirror: true },
 ];
 
 /// A running `dev` on one stored data folder.
@@ -205,6 +210,24 @@ impl Opened<'_> {
         });
     }
 
+    fn check_mirror_and_backup(&self) {
+        self.check_values("mirrored", &[]);
+        assert!(self.admin(&["mirror", "list"]).contains("old-site"), "{}", self.name);
+        assert!(self.admin(&["backup", "list"]).contains("complete"), "{}", self.name);
+        let headers = &self.records("ids", &[])[0]["headers"];
+        assert_eq!(headers[0], serde_json::json!({"key": "thalweg-stored-id", "value": "first"}));
+    }
+
+    /// Undeletes the deleted topic. It may be missing only after its grace period. This changes the stored data.
+    fn undelete_topic(&self) {
+        let undeleted = self.cli(self.admin_token.as_deref(), &["topic", "undelete", "deleted"]).run();
+        if undeleted.code == 0 {
+            assert_eq!(texts(&self.records("deleted", &[]), "value"), ["back"], "{}", self.name);
+        } else {
+            assert!(now_ms() >= PURGE_DAY_MS, "{}: {}", self.name, undeleted.stderr);
+        }
+    }
+
     /// Logs in with the stored SCRAM credential, and reads the groups' offsets through both protocols.
     async fn check_kafka(&self, address: &str) {
         let connect = async || Kafka::new(TcpStream::connect(address).await.unwrap());
@@ -267,6 +290,12 @@ fn check(release: Release, name: &str, flags: &[&str]) {
             opened.check_queue();
             if is_last_start {
                 opened.drain_queue();
+            }
+        }
+        if release.has_mirror {
+            opened.check_mirror_and_backup();
+            if is_last_start {
+                opened.undelete_topic();
             }
         }
         dev.signal(Signal::TERM);
