@@ -10,8 +10,8 @@
 
 use std::time::Duration;
 use thalweg_client::{
-    Client, ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, Record, Tls,
-    Token, TransactionError, TransactionalProducer,
+    Client, ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, Record, Tls, Token, TransactionError,
+    TransactionalProducer,
 };
 
 #[tokio::main]
@@ -24,11 +24,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let config = ConsumerConfig::new(name)
         // A restarted process with this instance id gets its partitions back at once.
         .instance_id(name)
-        .offset_reset(OffsetReset::Earliest)
-        .isolation(Isolation::ReadCommitted)
         .enable_auto_commit(false);
     let mut consumer = client.consumer(config)?;
     consumer.subscribe([from])?;
+    // After `subscribe`: if a running process has these ids, this call fails and does not fence that process.
     let mut producer = client.transactional_producer(name.as_str()).await?;
     println!("ready");
     loop {
@@ -55,6 +54,8 @@ fn config(broker: &str) -> Result<ClientConfig, Box<dyn std::error::Error>> {
     let mut config = ClientConfig::from(broker);
     config.tls = std::env::var_os("THALWEG_TLS_CA_FILE").map(Tls::new).transpose()?;
     config.token = std::env::var_os("THALWEG_TOKEN_FILE").map(Token::from_file).transpose()?;
+    config.allow_plaintext_credentials =
+        std::env::var("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS").is_ok_and(|value| value == "true");
     Ok(config)
 }
 

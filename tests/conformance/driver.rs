@@ -73,6 +73,8 @@ async fn run(mut job: Value) -> Result<(), Failure> {
     config.tls = std::env::var_os("THALWEG_TLS_CA_FILE").map(|file| Tls::new(file).expect("a CA"));
     config.token =
         std::env::var_os("THALWEG_TOKEN_FILE").map(|file| Token::from_file(file).expect("a token"));
+    config.allow_plaintext_credentials =
+        std::env::var("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS").is_ok_and(|value| value == "true");
     let driver = Driver { job, client: Client::connect(config).await? };
     match driver.text("job") {
         "produce" => driver.produce().with_context(context).await,
@@ -317,11 +319,7 @@ impl Driver {
             });
         }
         reports.join_all().await;
-        producer.flush().await?;
-        producer
-            .first_failure()
-            .filter(|_| self.job["bulk"] == true)
-            .map_or(Ok(()), |error| Err(error.into()))
+        Ok(producer.flush().await?)
     }
 
     /// Runs the commands on standard input.
@@ -369,10 +367,10 @@ impl Driver {
     }
 
     fn join(&self, commits: bool) -> Result<Consumer, Failure> {
-        let reset = if self.job["latest"] == true { OffsetReset::Latest } else { OffsetReset::Earliest };
-        let mut config =
-            ConsumerConfig::new(self.text("group")).offset_reset(reset).enable_auto_commit(commits);
-        config.isolation = Isolation::ReadCommitted;
+        let mut config = ConsumerConfig::new(self.text("group")).enable_auto_commit(commits);
+        if self.job["latest"] == true {
+            config.offset_reset = OffsetReset::Latest;
+        }
         config.instance_id = self.job["instance_id"].as_str().map(str::to_owned);
         config.auto_commit_interval = self.time("commit_interval_ms").unwrap_or(config.auto_commit_interval);
         config.max_poll_interval = self.time("job_timeout_ms").unwrap_or(config.max_poll_interval);
@@ -433,8 +431,8 @@ impl Driver {
     }
 
     async fn transform(&self) -> Result<(), Failure> {
-        let mut producer = self.client.transactional_producer(self.text("transactional_id")).await?;
         let (mut stop, mut consumer) = (pin!(terminated()), self.join(false)?);
+        let mut producer = self.client.transactional_producer(self.text("transactional_id")).await?;
         loop {
             let records = tokio::select! {
                 biased;
@@ -504,12 +502,12 @@ impl Driver {
     }
 
     async fn read(&self) -> Result<(), Failure> {
-        let (topic, isolation, admin) = (self.text("topic"), Isolation::ReadCommitted, self.client.admin());
+        let (topic, isolation, admin) = (self.text("topic"), Isolation::default(), self.client.admin());
         let at_offset = self.job["offset"].as_i64().map(|offset| Start::Offset(Offset(offset)));
         let at_time = self.job["time_ms"].as_i64().map(|ms| Start::Timestamp(Timestamp(ms)));
         for partition in self.client.metadata(topic).await?.partitions.iter().map(|one| one.partition) {
             let end = admin.offset_with(topic, partition, Start::Latest, isolation).await?;
-            let mut reader = self.client.reader(ReaderConfig::default().isolation(isolation)).await?;
+            let mut reader = self.client.reader(ReaderConfig::default()).await?;
             reader.assign(topic, partition, at_offset.or(at_time).unwrap_or(Start::Earliest)).await?;
             while reader.position(topic, partition).is_some_and(|position| position < end) {
                 // The position also moves without records, at the end of a transaction.

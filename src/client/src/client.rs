@@ -1,8 +1,9 @@
 //! [`Client`]: the connections to a cluster, and its metadata.
 
 use crate::broker_watch::watch_brokers;
+use crate::consumer::StaticMembers;
 use crate::metadata::{AnswerVersion, Leader, MetadataCache, TopicMetadata};
-use crate::net::{Channels, Connector, TcpConnector};
+use crate::net::{Channels, Connector, TcpConnector, check_credentials_to};
 use crate::producer::Producers;
 use crate::proto::cluster_service_client::ClusterServiceClient;
 use crate::trace::Tracing;
@@ -51,6 +52,7 @@ struct Inner {
     /// Notified when the client gets a producer, reader or consumer. Then the address task starts at once.
     in_use: Arc<Notify>,
     producers: Producers,
+    static_members: StaticMembers,
     /// The sentence about the first leader that could not be reached.
     forwarding: watch::Sender<Option<String>>,
 }
@@ -109,6 +111,7 @@ impl Client {
                 ConfigError::new("bootstrap", "no broker is named; give at least one host:port").into()
             );
         }
+        config.bootstrap.iter().try_for_each(|endpoint| channels.check_token_to(endpoint))?;
         let bootstrap = config.bootstrap.iter().map(|endpoint| Arc::from(endpoint.as_str())).collect();
         let metadata = MetadataCache::default();
         let first_endpoint = AtomicUsize::new(rand::random_range(0..1 << 16));
@@ -126,6 +129,7 @@ impl Client {
             broker_watch,
             in_use,
             producers: Producers::default(),
+            static_members: StaticMembers::default(),
             forwarding,
         };
         Ok(Client { inner: Arc::new(inner) })
@@ -143,6 +147,8 @@ impl Client {
             .await?;
         let version = AnswerVersion { version: cluster.metadata_version, maybe_outdated: false };
         client.inner.metadata.set_brokers(&cluster.brokers, version);
+        // Fails now, rather than at the first call that happens to go to such a broker.
+        client.endpoints().iter().try_for_each(|endpoint| client.channels().check_token_to(endpoint))?;
         let in_use = Arc::clone(&client.inner.in_use);
         let broker_watch = tokio::spawn(watch_brokers(WeakClient(Arc::downgrade(&client.inner)), in_use));
         let _ = client.inner.broker_watch.set(AbortOnDrop(broker_watch.abort_handle()));
@@ -152,6 +158,11 @@ impl Client {
     /// The producers that were made from this client or its clones.
     pub(crate) fn producers(&self) -> &Producers {
         &self.inner.producers
+    }
+
+    /// The consumers with an instance id that were made from this client or its clones.
+    pub(crate) fn static_members(&self) -> &StaticMembers {
+        &self.inner.static_members
     }
 
     /// A part that reads or writes was made: the client keeps the brokers' addresses up to date from now on.
@@ -199,7 +210,7 @@ impl Client {
             (None, None) => return Err(ClientError::Protocol("a topic has neither metadata nor an error")),
         };
         let learned = self.inner.metadata.learn_topic(topic, found, version);
-        if learned.is_ignored {
+        if learned.is_ignored || version.maybe_outdated {
             // The next call asks another broker.
             self.rotate_endpoints();
         }
@@ -284,6 +295,11 @@ impl Client {
         }
         endpoints.extend(closed);
         endpoints
+    }
+
+    /// Fails unless a request with a password may be sent to all brokers.
+    pub(crate) fn check_password_allowed(&self) -> Result<(), ConfigError> {
+        self.endpoints().iter().try_for_each(|endpoint| check_credentials_to(self.config(), endpoint))
     }
 
     /// Lets the next endpoint get the first control call, because the current one does not answer.

@@ -22,6 +22,10 @@ impl Client {
     /// Makes a producer that sends records in transactions. `config` is a [`TransactionalProducerConfig`], or
     /// only the producer's name. A producer with the same name that still runs is fenced, and its open
     /// transaction is aborted.
+    ///
+    /// This call first waits until the client's subscribed consumers with an
+    /// [`instance_id`](ConsumerConfig::instance_id) have joined their groups. If a running process has such an id,
+    /// the call fails with `FENCED_INSTANCE`, and that process goes on. So subscribe before this call.
     pub async fn transactional_producer(
         &self,
         config: impl Into<TransactionalProducerConfig>,

@@ -51,6 +51,9 @@ pub struct ClientConfig {
     /// Tells the brokers who the client is, if the cluster checks access (`sasl.jaas.config`). Default
     /// `None`.
     pub token: Option<Token>,
+    /// Whether a token or password may be sent without [`tls`](Self::tls) to an address other than loopback.
+    /// Default `false`: the client refuses such an address, also that of a broker that it discovers.
+    pub allow_plaintext_credentials: bool,
     /// The rack or zone of this program (`client.rack`). Readers and consumers then use an in-sync replica in it, also
     /// if that is a follower. Default `None`: they read from the leaders.
     pub rack: Option<String>,
@@ -69,6 +72,7 @@ impl ClientConfig {
             retry_backoff_max: Duration::from_secs(1),
             tls: None,
             token: None,
+            allow_plaintext_credentials: false,
             rack: None,
         }
     }
@@ -86,21 +90,23 @@ impl From<&str> for ClientConfig {
 pub enum Start {
     /// The first offset that still exists.
     Earliest,
-    /// The high watermark: only records that are written from now on.
+    /// The end: the last stable offset for a reader of committed records, and otherwise the high watermark.
     Latest,
     /// This offset.
     Offset(thalweg_core::Offset),
-    /// The first record whose timestamp is this time or later. The high watermark if there is no such record.
+    /// The first record whose timestamp is this time or later. The end if there is no such record. A time that can
+    /// only be meant as seconds is refused.
     Timestamp(thalweg_core::Timestamp),
 }
 
 /// Which records a reader or consumer gets (`isolation.level`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// All records below the high watermark.
-    #[default]
+    /// All records below the high watermark, also those of open and aborted transactions.
     ReadUncommitted,
-    /// Only records below the last stable offset.
+    /// No records of open or aborted transactions. An open transaction also holds back the later records of
+    /// its partition.
+    #[default]
     ReadCommitted,
 }
 
@@ -122,5 +128,6 @@ crate::setters::setters!(ClientConfig {
     retry_backoff_max: Duration,
     some tls: Tls,
     some token: Token,
+    allow_plaintext_credentials: bool,
     some text rack,
 });

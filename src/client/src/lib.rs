@@ -110,6 +110,7 @@ mod raw;
 mod reader;
 mod setters;
 pub mod testing;
+mod timestamps;
 pub mod trace;
 mod transaction;
 

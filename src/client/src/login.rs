@@ -8,14 +8,14 @@ use thalweg_core::ErrorCode;
 
 impl Client {
     /// Exchanges a user's password for a token, which expires: after an hour if `lifetime` is `None`, and
-    /// after a day at the latest. `principal` is for example `user:alice`. Use it with
-    /// [`tls`](ClientConfig::tls): without encryption, everyone on the way can read the password.
+    /// after a day at the latest. `principal` is for example `user:alice`. An address other than
+    /// loopback needs [`tls`](ClientConfig::tls).
     ///
     /// ```no_run
     /// # async fn example(password: &str) -> Result<(), Box<dyn std::error::Error>> {
-    /// use thalweg_client::{Client, ClientConfig, Token};
+    /// use thalweg_client::{Client, ClientConfig, Tls, Token};
     ///
-    /// let config = ClientConfig::new(["broker-1:9292"]);
+    /// let config = ClientConfig::new(["broker-1:9292"]).tls(Tls::new("/etc/thalweg/ca.crt")?);
     /// let login = Client::log_in(config.clone(), "user:alice", password, None).await?;
     /// let client = Client::connect(config.token(Token::new(&login.token)?)).await?;
     /// # Ok(())
@@ -27,7 +27,7 @@ impl Client {
         password: &str,
         lifetime: Option<Duration>,
     ) -> Result<proto::LoginResponse, ClientError> {
-        let client = without_token(config.into())?;
+        let client = for_passwords(config.into())?;
         let request = proto::LoginRequest {
             principal: principal.to_owned(),
             password: password.to_owned(),
@@ -40,8 +40,8 @@ impl Client {
             })
             .await
     }
-    /// Replaces a user's password. All logins of the user end. Use it with [`tls`](ClientConfig::tls), as
-    /// [`log_in`](Self::log_in).
+    /// Replaces a user's password. All logins of the user end. An address other than loopback needs
+    /// [`tls`](ClientConfig::tls).
     pub async fn change_password(
         config: impl Into<ClientConfig>,
         principal: &str,
@@ -49,7 +49,7 @@ impl Client {
         new_password: &str,
     ) -> Result<(), ClientError> {
         let config = config.into();
-        let client = without_token(config.clone())?;
+        let client = for_passwords(config.clone())?;
         let request = proto::ChangePasswordRequest {
             principal: principal.to_owned(),
             password: password.to_owned(),
@@ -72,8 +72,11 @@ impl Client {
     }
 }
 
-/// A call with a password needs no token, and an old token may have expired.
-fn without_token(mut config: ClientConfig) -> Result<Client, ClientError> {
+/// A client for calls with a password, which go only to the bootstrap addresses. Such a call needs no token,
+/// and an old token may have expired.
+fn for_passwords(mut config: ClientConfig) -> Result<Client, ClientError> {
     config.token = None;
-    Client::unconnected(config)
+    let client = Client::unconnected(config)?;
+    client.check_password_allowed()?;
+    Ok(client)
 }

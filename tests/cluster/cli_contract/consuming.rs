@@ -22,7 +22,7 @@ fn start_and_end_follow_the_flags() {
     assert_eq!(consume(&["--offset", "3", "--max-records", "2"]), lines(3..5));
     assert_eq!(consume(&["--from-beginning", "--max-records", "0"]), "");
     assert_eq!(consume(&["--partition", "0", "--offset", "10"]), "", "the end is a valid start position");
-    assert_eq!(consume(&[]), "", "the default start position is the end");
+    assert_eq!(consume(&[]), lines(0..10), "a read up to the end starts at the beginning");
     assert_eq!(consume(&["--time", "-1h"]), lines(0..10));
     assert_eq!(consume(&["--time", "1970-01-01T00:00:00Z", "--max-records", "1"]), lines(0..1));
     let later = SystemTime::now().duration_since(UNIX_EPOCH).unwrap() + Duration::from_secs(3600);

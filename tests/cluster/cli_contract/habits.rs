@@ -193,13 +193,13 @@ fn a_line_that_is_too_long_is_named() {
 }
 
 #[test]
-fn utf_16_text_is_written_with_a_warning() {
+fn utf_16_text_is_refused_unless_its_bytes_are_wanted() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
     for (text, encoding) in [("\u{feff}hello\r\n", "UTF-16"), ("hello, world\r\n", "UTF-16BE")] {
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        let warned = dev.cli(&["produce", "t"]).input(utf16).run().ok();
-        assert!(warned.stderr.contains(&format!("iconv -f {encoding} ")), "{}", warned.stderr);
+        dev.cli(&["produce", "t"]).input(utf16.clone()).run().refused(&[&format!("iconv -f {encoding} ")]);
+        dev.cli(&["produce", "t", "--input", "lines"]).input(utf16).run().ok();
     }
 }
 

@@ -9,20 +9,16 @@ use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 const OPEN: &str = r#"{"partition":0,"offset":"#;
 
-/// What readers of committed records get.
+/// What readers of committed records get when the open transactions have ended.
 fn committed(dev: &Dev, topic: &str) -> String {
-    let args = ["consume", topic, "--from-beginning", "--until-end", "--isolation", "read_committed"];
-    dev.cli(&args).run().ok().text()
+    dev.cli(&["consume", topic, "--until-end"]).run().ok().text()
 }
 
-/// Waits until readers of committed records get as many records as expected, and compares them. Readers get
-/// the records only when the marker is written, which is after the commit is answered.
-#[track_caller]
-fn await_committed(dev: &Dev, topic: &str, expected: &str) {
-    let found = eventually("the committed records can be read", || {
-        Some(committed(dev, topic)).filter(|found| found.lines().count() >= expected.lines().count())
-    });
-    assert_eq!(found, expected);
+/// What readers of committed records get while a transaction is open.
+fn committed_so_far(dev: &Dev, topic: &str) -> String {
+    let read = dev.cli(&["consume", topic, "--from-beginning", "--timeout-ms", "1000"]).run().ok();
+    assert!(read.stderr.contains("an open transaction holds back the records"), "{}", read.stderr);
+    read.text()
 }
 
 fn json(dev: &Dev, args: &[&str]) -> Value {
@@ -49,14 +45,14 @@ fn the_input_counts_when_it_is_committed() {
     let args = ["produce", "t", "--transactional-id", "a", "--transaction-records", "2", "-o", "json"];
     let parts = dev.cli(&args).input("4\n5\n6\n").run().ok().text();
     assert_eq!(parts.matches("committed").count(), 2, "{parts}");
-    await_committed(&dev, "t", "1\n2\n3\n4\n5\n6\n");
+    assert_eq!(committed(&dev, "t"), "1\n2\n3\n4\n5\n6\n");
     // A line that is too long aborts the transaction of the lines before it.
     let long = format!("7\n{}\n", "x".repeat(5_000));
-    let args = ["produce", "t", "--transactional-id", "a", "--max-request-size", "1000"];
+    let args = ["produce", "t", "--transactional-id", "a", "--max-request-size", "1000B"];
     dev.cli(&args).input(long).run().refused(&["line 2", "committed before it: 0 records"]);
     await_markers(&dev, "t");
     assert_eq!(committed(&dev, "t"), "1\n2\n3\n4\n5\n6\n");
-    let all = dev.cli(&["consume", "t", "--from-beginning", "--until-end"]).run().ok().text();
+    let all = dev.cli(&["consume", "t", "--until-end", "--isolation", "read_uncommitted"]).run().ok().text();
     assert!(all.starts_with("1\n2\n3\n4\n5\n6\n"), "{all}");
 }
 
@@ -80,7 +76,7 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
     let mut producer = RunningCommand::start(&args);
     producer.write(b"open\n");
     assert!(String::from_utf8(producer.line()).unwrap().starts_with(r#"{"partition":1,"offset":0"#));
-    assert_eq!(committed(&dev, "t"), "");
+    assert_eq!(committed_so_far(&dev, "t"), "");
 
     let listed = json(&dev, &["transaction", "list", "--state", "ongoing"]);
     assert_eq!((&listed[0]["id"], listed.as_array().map(Vec::len)), (&Value::from("a"), Some(1)), "{listed}");
@@ -150,7 +146,7 @@ fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
     std::fs::write(&path, [log, batch].concat()).unwrap();
     dev.restart();
     dev.cli(&["produce", "t", "--transactional-id", "a"]).input("after\n").run().ok();
-    assert_eq!(committed(&dev, "t"), "before\n");
+    assert_eq!(committed_so_far(&dev, "t"), "before\n");
 
     let abort = "transaction abort --partition t:0 --producer-id 777777 --first-offset 1";
     let listed = dev.cli(&["transaction", "list", "--topic", "t"]).run().ok().text();
@@ -233,7 +229,7 @@ fn a_stopped_command_ends_its_transaction() {
     assert_eq!(committed(&dev, "t"), "");
     // With several transactions, what was read counts.
     assert_eq!(stopped(&["--transaction-ms", "60000"]).0, Some(0));
-    await_committed(&dev, "t", "x\n");
+    assert_eq!(committed(&dev, "t"), "x\n");
 }
 
 #[test]
@@ -249,7 +245,7 @@ fn a_second_command_with_the_same_id_replaces_the_first() {
     first.close_stdin();
     assert_eq!(first.wait().code(), Some(1));
     assert!(first.stderr_text().contains("taken over the transactional id a"));
-    await_committed(&dev, "t", "new\n");
+    assert_eq!(committed(&dev, "t"), "new\n");
 }
 
 #[test]
@@ -259,8 +255,8 @@ fn commands_say_what_an_open_transaction_changes() {
     dev.cli(&["topic", "create", "t"]).run().ok();
     dev.cli(&["produce", "t"]).input("before\n").run().ok();
     let told = |line: &str| dev.cli(&line.split(' ').collect::<Vec<_>>()).run().ok().stderr;
-    let export = "consume t --from-beginning --until-end -o json";
-    assert!(!told(export).contains("transaction"));
+    let read = "consume t --from-beginning --timeout-ms 200";
+    assert!(!told(read).contains("transaction"));
     let bootstrap = dev.addr().to_string();
     let args = ["produce", "t", "--transactional-id", "a", "-o", "json", "--bootstrap", &bootstrap];
     let mut producer = RunningCommand::start(&args);
@@ -268,10 +264,7 @@ fn commands_say_what_an_open_transaction_changes() {
     assert!(String::from_utf8(producer.line()).unwrap().starts_with(OPEN));
     let held_back = "an open transaction holds back the records from offset 1 in t-0";
     for (line, words) in [
-        (export, "add --isolation read_committed"),
-        ("consume t --from-beginning --isolation read_committed --until-end", held_back),
-        ("consume t --from-beginning --isolation read_committed --timeout-ms 200", held_back),
-        ("topic copy t copy", held_back),
+        (read, held_back),
         ("group reset-offsets g --topic t --to-latest", "begins at offset 1 in t-0; the new offset is there"),
         ("group reset-offsets g --topic t --to-offset 2", "from offset 2, the group misses a part of it"),
     ] {

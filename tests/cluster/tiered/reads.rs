@@ -32,7 +32,7 @@ async fn dev_needs_no_setup_and_each_front_end_reads_its_store() {
 
     let api = Api::connect(&dev).await;
     let consume = |more: &[&str]| dev.cli(&["consume", "t", "--until-end"]).args(more).run().ok().text();
-    assert_eq!(consume(&["--from-beginning"]), "aborted\na\nb\n");
+    assert_eq!(consume(&["--isolation", "read_uncommitted"]), "aborted\na\nb\n");
     assert_eq!(consume(&["--from-beginning", "--group", "g", "--isolation", "read_committed"]), "a\nb\n");
     assert_eq!(consume(&["--tail", "2"]), "a\nb\n");
     let time = consume(&["--offset", "2", "-n", "1", "-f", "%T"]);

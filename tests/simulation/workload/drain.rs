@@ -6,7 +6,7 @@ use crate::checker::{Drain, Partition, Value};
 use crate::run_state::{RunState, partitions};
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_client::{Client, PartitionReader, ReaderConfig, Start};
+use thalweg_client::{Client, Isolation, PartitionReader, ReaderConfig, Start};
 use thalweg_core::{Offset, PartitionId};
 use tokio::time::{sleep, timeout};
 
@@ -50,7 +50,8 @@ async fn read_to_end(
 ) -> Result<(), String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let end = client.admin().offset_of(topic, index, Start::Latest).await.map_err(|e| text(&e))?;
-    let mut reader: PartitionReader = client.reader(ReaderConfig::default()).await.map_err(|e| text(&e))?;
+    let config = ReaderConfig::default().isolation(Isolation::ReadUncommitted);
+    let mut reader: PartitionReader = client.reader(config).await.map_err(|e| text(&e))?;
     reader.assign(topic, index, Start::Earliest).await.map_err(|e| text(&e))?;
     let mut next = reader.position(topic, index).unwrap_or(Offset(0));
     while next < end {

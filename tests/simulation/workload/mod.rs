@@ -60,6 +60,7 @@ async fn connect_in(bootstrap: &[String], metadata_max_age: Duration, rack: Opti
         config.metadata_max_age = metadata_max_age;
         config.request_timeout = Duration::from_secs(10);
         config.token = Some(Token::new(ADMIN_TOKEN).expect("the token is valid"));
+        config.allow_plaintext_credentials = true;
         match Client::connect_with(config, SimConnector).await {
             Ok(client) => return client,
             Err(error) => {

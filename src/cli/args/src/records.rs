@@ -31,6 +31,12 @@ pub struct CopyArgs {
     /// Keep copying new records until Ctrl-C. Without this flag, copy the records that exist now
     #[arg(long, env = "THALWEG_FOLLOW", value_parser = FalseyValueParser::new())]
     pub follow: bool,
+    /// Fail if a transaction that is open at the start has not ended after this number of milliseconds [default: 75000]
+    #[arg(long, env = "THALWEG_TIMEOUT_MS", value_name = "MS", value_parser = millis)]
+    pub timeout_ms: Option<u64>,
+    /// Copy the topic although it has delayed records that are not due yet. The copy will lack them
+    #[arg(long, env = "THALWEG_WITHOUT_DELAYED", value_parser = FalseyValueParser::new())]
+    pub without_delayed: bool,
 }
 
 /// Arguments of `produce`.
@@ -43,8 +49,8 @@ pub struct CopyArgs {
   thalweg produce accounts --key user:1 --null-value   delete a key from a compacted topic
   thalweg produce orders --encode orders.jsonl         encode each line with the schema of orders-value
   thalweg produce events -o json --acks all < lines    print the offset of each record
-  thalweg consume events --from-beginning --timeout-ms 1000 -o json > saved
-  thalweg produce copy saved                           write exported records again, with keys, headers and timestamps
+  thalweg consume events --until-end -o json > saved
+  thalweg produce copy --input json saved              write exported records again, with keys, headers and timestamps
   thalweg produce events --transactional-id import-7 access.log      all lines count, or none
   tail -f access.log | thalweg produce events --transactional-id web-1 --transaction-ms 1000
   echo pay | thalweg produce reminders --delay 10m --delay-id order-7
@@ -96,17 +102,17 @@ pub struct ProduceArgs {
     /// Milliseconds to wait for more records before a batch is sent
     #[arg(long, env = "THALWEG_LINGER_MS", value_name = "MS", default_value_t = 5, value_parser = millis)]
     pub linger_ms: u64,
-    /// Maximum size of a batch, in bytes
-    #[arg(long, env = "THALWEG_BATCH_SIZE", value_name = "BYTES", default_value_t = 262_144, value_parser = size)]
+    /// Maximum size of a batch
+    #[arg(long, env = "THALWEG_BATCH_SIZE", value_name = "SIZE", default_value = "256KiB", value_parser = size)]
     pub batch_size: usize,
-    /// Maximum size of a record, in bytes. The topic's max.message.bytes must allow this size too
-    #[arg(long, env = "THALWEG_MAX_REQUEST_SIZE", value_name = "BYTES", default_value_t = 1 << 20, value_parser = size)]
+    /// Maximum size of a record. The topic's max.message.bytes must allow this size too
+    #[arg(long, env = "THALWEG_MAX_REQUEST_SIZE", value_name = "SIZE", default_value = "1MiB", value_parser = size)]
     pub max_request_size: usize,
     /// Milliseconds after which sending a record is given up
     #[arg(long, env = "THALWEG_DELIVERY_TIMEOUT_MS", value_name = "MS", default_value_t = 120_000, value_parser = millis)]
     pub delivery_timeout_ms: u64,
-    /// Write in transactions, under this name. Readers with --isolation read_committed get the records of a
-    /// transaction when it is committed. By default, the whole input is one transaction. A second command
+    /// Write in transactions, under this name. Readers get the records of a transaction when it is
+    /// committed. By default, the whole input is one transaction. A second command
     /// with the same name replaces the first one
     #[arg(long, env = "THALWEG_TRANSACTIONAL_ID", value_name = "ID")]
     pub transactional_id: Option<String>,
@@ -116,8 +122,7 @@ pub struct ProduceArgs {
     /// Commit this number of milliseconds after the first record of a transaction
     #[arg(long, env = "THALWEG_TRANSACTION_MS", value_name = "MS", requires = "transactional_id", value_parser = millis)]
     pub transaction_ms: Option<u64>,
-    /// Milliseconds after which the servers abort a transaction that is still open. Has no effect without
-    /// --transactional-id
+    /// Milliseconds after which the servers abort a transaction that is still open. Needs --transactional-id
     #[arg(long, env = "THALWEG_TRANSACTION_TIMEOUT_MS", value_name = "MS", default_value_t = 60_000, value_parser = millis)]
     pub transaction_timeout_ms: u64,
     /// Store the records now, and append them to the topic after this time, such as 10m. At most 366d
@@ -191,17 +196,17 @@ pub enum InputFormat {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg consume events                               print new records only
-  thalweg consume events --from-beginning --timeout-ms 1000
+  thalweg consume events --until-end                   print all records, then stop
   thalweg consume events --tail 10 --until-end         print the last 10 records of each partition, then stop
   thalweg consume events --partition 0 --offset 42 --max-records 1
   thalweg consume events --time 2026-01-31T12:00:00Z
   thalweg consume events -f '%t/%p@%o %k: %s\\n'
   thalweg consume orders --decode                      print Avro and Protobuf as JSON
-  thalweg consume events audit --group billing --auto-offset-reset earliest
+  thalweg consume events audit --group billing         a new group starts at the oldest record
   thalweg consume --pattern 'events-.*'                all topics with such a name, also new ones
   thalweg consume --pattern 'events-.*' --group billing --instance-id worker-1
   thalweg consume __consumer_offsets --include-internal --formatter offsets --from-beginning
-  thalweg consume events --isolation read_committed    no records of open or aborted transactions
+  thalweg consume events --isolation read_uncommitted  also records of open and aborted transactions
 
 A member of a group commits records after they are printed. On Ctrl-C or SIGTERM it leaves the group, and other
 members take over at once.
@@ -222,7 +227,7 @@ pub struct ConsumeArgs {
         allow_hyphen_values = true
     )]
     pub partitions: Vec<i32>,
-    /// Start at the oldest record. With --group, this applies only to partitions without a committed offset
+    /// Start at the oldest record. This is the default with --until-end, and for a group without committed offsets
     #[arg(long, env = "THALWEG_FROM_BEGINNING", value_parser = FalseyValueParser::new())]
     pub from_beginning: bool,
     /// Start at this offset, at the beginning or at the end
@@ -242,8 +247,9 @@ pub struct ConsumeArgs {
     /// Start with the last N records of each partition
     #[arg(long, env = "THALWEG_TAIL", value_name = "N", conflicts_with = "time")]
     pub tail: Option<u32>,
-    /// Stop at the end of the topics, as it is when the command starts. With --group, stop when the members
-    /// of the group have read all records up to there
+    /// Stop at the end of the topics, as it is when the command starts. First wait for the transactions that are
+    /// open then: for --timeout-ms, or 75 s. Exit with code 1 if the end is not reached. With --group, stop when the
+    /// members of the group have read all records up to there
     #[arg(short = 'e', long, env = "THALWEG_UNTIL_END", value_parser = FalseyValueParser::new())]
     pub until_end: bool,
     /// Stop after this number of records
@@ -259,7 +265,7 @@ pub struct ConsumeArgs {
     /// Exit with code 1 if fewer records than this were printed
     #[arg(long, env = "THALWEG_MIN_RECORDS", value_name = "N")]
     pub min_records: Option<u64>,
-    /// Stop if no record arrives for this number of milliseconds
+    /// Stop if no record arrives for this number of milliseconds. With --until-end, that is an error
     #[arg(long, env = "THALWEG_TIMEOUT_MS", value_name = "T", value_parser = millis)]
     pub timeout_ms: Option<u64>,
     /// Which records to print: all, or without those of open and aborted transactions. An open transaction
@@ -269,7 +275,7 @@ pub struct ConsumeArgs {
         env = "THALWEG_ISOLATION",
         visible_alias = "isolation-level",
         value_enum,
-        default_value = "read_uncommitted"
+        default_value = "read_committed"
     )]
     pub isolation: IsolationArg,
     /// Print only the records that match: TEXT, key=TEXT, header.NAME:TEXT or value.FIELD>NUMBER, with " AND " between
@@ -322,7 +328,7 @@ impl ConsumeArgs {
 /// Which records `consume` prints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum IsolationArg {
-    /// All records
+    /// All records, also those of open and aborted transactions
     #[value(name = "read_uncommitted", alias = "read-uncommitted")]
     ReadUncommitted,
     /// Records of committed transactions, and records without a transaction
@@ -381,7 +387,7 @@ pub struct MemberArgs {
     /// most members name
     #[arg(long, env = "THALWEG_ASSIGNOR", value_name = "A", requires = "group")]
     pub assignor: Option<String>,
-    /// Where to start in partitions without a committed offset [default: latest]
+    /// Where to start in partitions without a committed offset [default: earliest]
     #[arg(long, env = "THALWEG_AUTO_OFFSET_RESET", value_enum, value_name = "WHERE", requires = "group")]
     pub auto_offset_reset: Option<ResetTo>,
     /// Milliseconds between two commits of the printed records

@@ -11,6 +11,7 @@ mod standalone;
 mod topics;
 
 use crate::callers_span::callers_span;
+use crate::stalls;
 pub use ends::Ends;
 use printer::Printer;
 pub use standalone::{CHECK_INTERVAL, print_changes};
@@ -45,7 +46,7 @@ async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     let mut reader = standalone::Reader::start(&client, &args).await?;
     tokio::select! {
         printed = reader.print(&mut printer, &args) => printed?,
-        stopped = stop_printing() => stopped?,
+        stopped = stop_printing(&args) => stopped?,
     }
     printer.flush()?;
     printer.check_count(&args)
@@ -61,9 +62,10 @@ async fn note_unknown_rack(client: &Client, rack: &str) {
 }
 
 /// Waits for a signal. Until this is called, a signal ends the process at once.
-async fn stop_printing() -> Result<(), CliError> {
+async fn stop_printing(args: &ConsumeArgs) -> Result<(), CliError> {
     tokio::spawn(exit_on_second_signal("stopped before all records were printed"));
-    stop_signal().await
+    stop_signal().await?;
+    stalls::stopped(args.until_end)
 }
 
 /// Refuses to read an internal topic without `--include-internal`.

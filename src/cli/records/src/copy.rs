@@ -48,8 +48,11 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     }
     permissions::require(&source.admin(), Operation::Read, Resource::topic(&args.from)).await?;
     permissions::require(&target.admin(), Operation::Write, Resource::topic(&args.to)).await?;
+    if !args.follow && !args.without_delayed {
+        refuse_delayed_records(&source, &args.from).await?;
+    }
     let (from, to) = prepare_target(&source, &target, &args).await?;
-    let mut config = ProducerConfig::default();
+    let mut config = ProducerConfig::default().check_timestamps(false);
     config.max_request_size = config.max_request_size.max(max_message_bytes(&target, &to).await?);
     config.buffer_memory = config.buffer_memory.max(config.max_request_size);
     let producer = target.producer(config).await;
@@ -80,6 +83,18 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
         }
         OutputFormat::Json => print_json(&json!({"from": args.from, "to": args.to, "records": copied})),
     }
+}
+
+/// Fails if the topic has delayed records. They are acknowledged, but no reader gets them before they are due.
+async fn refuse_delayed_records(source: &Client, topic: &str) -> Result<(), CliError> {
+    let delays = source.admin().describe_delays(Some(topic)).await;
+    let count: u64 = delays.map_err(|error| refused(error, Some(topic)))?.iter().map(|one| one.records).sum();
+    if count == 0 {
+        return Ok(());
+    }
+    let error = CliError::failed(format_args!("the copy would lack the delayed records of {topic}: {count}"));
+    Err(error
+        .with_hint("copy them when they are due with --follow, or leave them out with --without-delayed"))
 }
 
 /// Creates the target topic if it does not exist, with the partitions and settings of the source. Returns
@@ -136,7 +151,12 @@ async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(
     reader.assign_topic(&args.from, Start::Earliest).await.map_err(CliError::failed)?;
     let mut ends = match args.follow {
         true => None,
-        false => Some(Ends::of(source, &mut reader, std::slice::from_ref(&args.from), isolation).await?),
+        false => {
+            let topics = std::slice::from_ref(&args.from);
+            let mut ends = Ends::of(source, &mut reader, topics, isolation, args.timeout_ms).await?;
+            ends.follow(&reader, &[]);
+            Some(ends)
+        }
     };
     let mut scratch = Vec::new();
     let mut warning = FailureWarning::default();

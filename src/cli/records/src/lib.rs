@@ -7,6 +7,7 @@ mod consume;
 mod copy;
 mod lines;
 mod log;
+mod open_transactions;
 mod produce;
 mod queue;
 mod stalls;

@@ -30,6 +30,7 @@ use thalweg_client::{
 };
 use thalweg_core::ErrorCode;
 use thalweg_core::access::Operation;
+use thalweg_core::partitioner::partition_for_key;
 use tokio::sync::mpsc;
 
 /// Runs `thalweg produce`.
@@ -48,6 +49,10 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
         max_request_size: args.max_request_size,
         // The largest record must fit.
         buffer_memory: ProducerConfig::default().buffer_memory.max(args.max_request_size),
+        // A record may wait as long for its partition as for its acknowledgement.
+        max_block: Duration::from_millis(args.delivery_timeout_ms),
+        // The input checks the timestamps itself, except those of exported records.
+        check_timestamps: false,
         ..ProducerConfig::default()
     };
     // A request must not take longer than the delivery timeout of its records.
@@ -64,7 +69,7 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
         results: Arc::default(),
         printer: (global.output == OutputFormat::Json).then(Printer::start),
     };
-    sending.warn_of_ignored_delay(&client).await;
+    sending.refuse_ignored_delay(&client).await?;
     let progress = progress_bar(&args.files);
     let encoder = Encoder::of(&args, client.admin());
     let layout = pieces::layout(&args, encoder.as_ref()).await?;
@@ -118,23 +123,38 @@ enum Target<'a, 't> {
     Transaction(&'a Transaction<'t>, mpsc::Sender<Infallible>),
 }
 
+impl Target<'_, '_> {
+    async fn partition_count(&self, topic: &str) -> Result<u32, TransactionError> {
+        match self {
+            Target::Producer(producer) => Ok(producer.partition_count(topic).await?),
+            Target::Transaction(transaction, _) => transaction.partition_count(topic).await,
+        }
+    }
+}
+
 impl Sending<'_> {
-    /// Warns if `--header` names a delay that does not apply. A caller may be unable to read the settings.
-    async fn warn_of_ignored_delay(&self, client: &Client) {
+    /// Fails if `--header` names a delay that does not apply. A caller may be unable to read the settings.
+    async fn refuse_ignored_delay(&self, client: &Client) -> Result<(), CliError> {
         let id_header = thalweg_core::delay::ID_HEADER;
         if self.delay.is_some() && self.headers.iter().any(|header| header.key == id_header.as_bytes()) {
-            eprintln!("warning: {id_header} has no effect with --delay or --deliver-at; use --delay-id");
+            let error =
+                CliError::usage(format_args!("{id_header} has no effect with --delay or --deliver-at"));
+            return Err(error.with_hint("use --delay-id"));
         }
         if !thalweg_core::delay::Delay::is_named(self.headers.iter().copied()) {
-            return;
+            return Ok(());
         }
         if self.delay.is_some() {
-            eprintln!("warning: a delay header has no effect with --delay or --deliver-at");
-        } else if let Ok(settings) = client.admin().describe_configs(&self.args.topic).await
+            return Err(CliError::usage("a delay header has no effect with --delay or --deliver-at"));
+        }
+        if let Ok(settings) = client.admin().describe_configs(&self.args.topic).await
             && !settings.iter().any(|one| one.name == "delay.header.enable" && one.value == "true")
         {
-            eprintln!("warning: a delay header has no effect without the topic setting delay.header.enable");
+            let error =
+                CliError::usage("a delay header has no effect without the topic setting delay.header.enable");
+            return Err(error.with_hint("use --delay or --deliver-at"));
         }
+        Ok(())
     }
 
     /// Sends the whole input. Returns what was written, for people.
@@ -250,7 +270,17 @@ impl Sending<'_> {
             drop(open);
         };
         let headers = record.headers(&self.headers);
-        let to_send = input.to_send(record, &headers);
+        let mut to_send = input.to_send(record, &headers);
+        // Records without a key stay together, in the partition that an HTTP write with this id chooses too.
+        if let Some(id) = &self.args.message_id
+            && record.has_numbered_id()
+            && to_send.key.is_none()
+            && to_send.partition.is_none()
+        {
+            let count = target.partition_count(&self.args.topic).await;
+            let count = count.map_err(|error| self.failed(&error, error.code()))?;
+            to_send.partition = Some(partition_for_key(id.as_bytes(), count).get());
+        }
         let sent = match (target, self.delay) {
             (Target::Producer(producer), None) => producer
                 .send_with(to_send, |at| note(at.map(Into::into)))
@@ -279,7 +309,7 @@ impl Sending<'_> {
                     return Err(self.failed(&error, error.code()));
                 }
                 // The producer's own limit. That of the topic is checked by the broker.
-                let hint = "raise the limit: --max-request-size BYTES; the topic's max.message.bytes must allow this size too";
+                let hint = "raise the limit: --max-request-size SIZE; the topic's max.message.bytes must allow this size too";
                 Err(CliError::failed(at(record.place(), &error)).with_hint(hint))
             }
         }

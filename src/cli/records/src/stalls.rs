@@ -42,6 +42,17 @@ pub fn unread(why: impl Display) -> CliError {
     CliError::failed(format_args!("some records may be unread: {why}"))
 }
 
+/// The error of a command with `--until-end` whose `--timeout-ms` has passed.
+pub fn end_not_reached(what: impl Display) -> CliError {
+    unread(format_args!("the end of {what} was not reached before the timeout"))
+        .with_hint("raise --timeout-ms, or leave it out")
+}
+
+/// The result of a command that a signal has stopped.
+pub fn stopped(until_end: bool) -> Result<(), CliError> {
+    if until_end { Err(unread("stopped before the end was reached")) } else { Ok(()) }
+}
+
 /// Fails if the records at one of these positions are only in the object store. This is for commands that end
 /// because no record arrives: a broker reports a store that does not respond only after some seconds.
 pub async fn check_object_store(

@@ -64,6 +64,7 @@ impl Admin {
         scram: bool,
     ) -> Result<(), ClientError> {
         let (principal, password) = (principal.to_owned(), password.to_owned());
+        self.client.check_password_allowed()?;
         call!(self.create_user(proto::CreateUserRequest { principal, password, scram })).map(drop)
     }
 
@@ -86,6 +87,7 @@ impl Admin {
         scram: Option<bool>,
     ) -> Result<(), ClientError> {
         let (principal, password) = (principal.to_owned(), password.to_owned());
+        self.client.check_password_allowed()?;
         call!(self.set_password(proto::SetPasswordRequest { principal, password, scram })).map(drop)
     }
 

@@ -20,14 +20,24 @@ impl Admin {
         &self,
         request: &proto::CreateMirrorRequest,
     ) -> Result<proto::CreateMirrorResponse, ClientError> {
+        self.check_source(request.source.as_ref())?;
         let call = |channel| async move { mirrors(channel).create_mirror(request.clone()).await };
         self.client.call_within(SOURCE_TIME, call).await
     }
 
     /// Changes, pauses or resumes a mirror.
     pub async fn alter_mirror(&self, request: &proto::AlterMirrorRequest) -> Result<(), ClientError> {
+        self.check_source(request.source.as_ref())?;
         let call = |channel| async move { mirrors(channel).alter_mirror(request.clone()).await };
         self.client.call_within(SOURCE_TIME, call).await.map(drop)
+    }
+
+    /// Fails if the source has a password that must not be sent to the brokers.
+    fn check_source(&self, source: Option<&proto::MirrorSource>) -> Result<(), ClientError> {
+        if source.is_some_and(|source| !source.password.is_empty()) {
+            self.client.check_password_allowed()?;
+        }
+        Ok(())
     }
 
     /// Describes one mirror, or all.

@@ -3,12 +3,13 @@
 use super::{Admin, admin};
 use crate::client::MAX_CONTROL_MESSAGE;
 use crate::proto::consumer_service_client::ConsumerServiceClient;
+use crate::timestamps::refuse_seconds;
 use crate::{Client, ClientError, Isolation, Start, proto};
 use bytes::Bytes;
 use std::future::Future;
 use std::ops::Range;
 use thalweg_core::backoff::Backoff;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
@@ -56,8 +57,8 @@ impl Admin {
         });
         let request = proto::ListOffsetsRequest {
             partitions: asked.collect(),
+            isolation_level: proto::IsolationLevel::ReadUncommitted.into(),
             routing: proto::Routing::AnyBroker.into(),
-            ..Default::default()
         };
         let answer = self
             .client
@@ -80,7 +81,7 @@ impl Admin {
             .collect())
     }
 
-    /// Returns the offset at which a reader that starts at `at` begins. [`Start::Latest`] gives the high
+    /// Returns the offset of a position among all records, committed or not. [`Start::Latest`] gives the high
     /// watermark. So does a timestamp later than that of every record.
     pub async fn offset_of(
         &self,
@@ -265,6 +266,9 @@ async fn list_offset(
     timestamp_ms: i64,
     isolation: Isolation,
 ) -> Result<proto::ListOffsetsResult, ClientError> {
+    if spec == proto::OffsetSpec::Timestamp {
+        refuse_seconds(Timestamp(timestamp_ms)).map_err(|why| ApiError::invalid("timestamp_ms", why))?;
+    }
     let min_leader_epoch = client.cache().leader_epoch(topic, partition).map(LeaderEpoch::get);
     let request = proto::ListOffsetsRequest {
         partitions: vec![proto::ListOffsetsPartition {

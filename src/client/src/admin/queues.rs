@@ -7,8 +7,6 @@ use crate::proto::group_service_client::GroupServiceClient;
 use crate::proto::queue_service_client::QueueServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, proto};
-use thalweg_core::queue::settings::ORDER_BY_KEY;
-use thalweg_core::units::bare_number_warning;
 
 fn queues(channel: Traced) -> QueueServiceClient<Traced> {
     QueueServiceClient::new(channel).max_decoding_message_size(MAX_CONTROL_MESSAGE)
@@ -18,19 +16,9 @@ impl Admin {
     /// Lists the queues, sorted by id. `missing_shards` names the partitions of `__consumer_offsets` whose queues are
     /// missing.
     pub async fn list_queues(&self) -> Result<proto::ListGroupsResponse, ClientError> {
-        self.list_queues_of("", true).await
-    }
-
-    /// Lists the queues that read a topic, or with an empty name all queues.
-    async fn list_queues_of(
-        &self,
-        topic: &str,
-        allow_partial: bool,
-    ) -> Result<proto::ListGroupsResponse, ClientError> {
         let request = &proto::ListGroupsRequest {
             kinds: vec![proto::GroupKind::Queue.into()],
-            topic: topic.to_owned(),
-            allow_partial,
+            allow_partial: true,
             ..Default::default()
         };
         let groups =
@@ -78,10 +66,6 @@ impl Admin {
             validate_only: false,
             topics: topics.to_vec(),
         };
-        let durations = request.set.iter().filter(|(name, _)| name.ends_with(".ms"));
-        for warning in durations.filter_map(|(name, value)| bare_number_warning(name, value)) {
-            tracing::warn!(queue = id, "{warning}");
-        }
         let configure = |channel| async move { queues(channel).configure_queue(request.clone()).await };
         let response = self.client.call(configure).await?;
         if response.topics != topics {
@@ -89,19 +73,6 @@ impl Admin {
             return Err(thalweg_proto::ApiError::new(thalweg_core::ErrorCode::Unsupported, message).into());
         }
         Ok(response.settings)
-    }
-
-    /// The queues that read a topic with order by key, as far as the caller may describe them. New partitions
-    /// break that order for the records that are not done yet.
-    pub async fn ordered_queues(&self, topic: &str) -> Result<Vec<String>, ClientError> {
-        let mut ordered = Vec::new();
-        for queue in self.list_queues_of(topic, false).await?.groups {
-            let settings = self.describe_queue_settings(&queue.group_id).await?;
-            if settings.iter().any(|setting| setting.name == ORDER_BY_KEY && setting.value == "true") {
-                ordered.push(queue.group_id);
-            }
-        }
-        Ok(ordered)
     }
 
     /// Lists one page of the dead records that a queue remembers.

@@ -4,6 +4,7 @@ use super::{Admin, NewTopic, admin, only};
 use crate::{ClientError, proto};
 use std::collections::BTreeMap;
 use thalweg_core::ErrorCode;
+use thalweg_core::partitioner::PARTITION_COUNT_LEASE;
 use thalweg_proto::ApiError;
 
 impl Admin {
@@ -174,31 +175,47 @@ impl Admin {
             .collect()
     }
 
-    /// Raises the topic's number of partitions to `total`. New records of a key may go to another partition
-    /// than the old ones, because the partition is `murmur2(key) % total`. That partition does not know their
-    /// message ids, so it stores their repeats.
+    /// Raises the topic's number of partitions to `total`. Fails with `FORCE_REQUIRED` if the topic holds
+    /// records that depend on their key's partition, which is `murmur2(key) % total`.
+    /// [`create_partitions_with`](Self::create_partitions_with) can force the change.
     pub async fn create_partitions(&self, topic: &str, total: i32) -> Result<proto::Topic, ClientError> {
         let request = proto::CreatePartitionsRequest {
             topic: topic.to_owned(),
             total_partitions: total,
             ..Default::default()
         };
+        let response = self.create_partitions_with(request).await?;
+        response.topic.ok_or(ClientError::Protocol("a grown topic is missing"))
+    }
+
+    /// Like [`create_partitions`](Self::create_partitions), with all fields of the request, such as `force`
+    /// and `validate_only`. The response's `warnings` name the guarantees that a forced change breaks.
+    pub async fn create_partitions_with(
+        &self,
+        request: proto::CreatePartitionsRequest,
+    ) -> Result<proto::CreatePartitionsResponse, ClientError> {
         let grow = |channel| {
             let request = request.clone();
             async move { admin(channel).create_partitions(request).await }
         };
-        let grown = match self.client.change(self.client.config().request_timeout, grow).await {
-            (Ok(answer), _) => answer.topic,
-            (Err(error), true) if error.code() == Some(ErrorCode::InvalidPartitions) => {
-                let found = self.describe_topics(&[topic.to_owned()]).await;
+        let response = match self.client.change(self.client.config().request_timeout, grow).await {
+            (Err(error), true)
+                if error.code() == Some(ErrorCode::InvalidPartitions) && !request.validate_only =>
+            {
+                let found = self.describe_topics(std::slice::from_ref(&request.topic)).await;
                 let found = found.ok().and_then(|found| found.into_iter().next());
-                let is_grown = |found: &proto::Topic| i32::try_from(found.partitions.len()) == Ok(total);
-                Some(found.filter(is_grown).ok_or(error)?)
+                let is_grown = |found: &proto::Topic| {
+                    i32::try_from(found.partitions.len()) == Ok(request.total_partitions)
+                };
+                let topic = found.filter(is_grown).ok_or(error)?;
+                // The lost response would have come only after the leases of all producers had ended.
+                tokio::time::sleep(PARTITION_COUNT_LEASE).await;
+                proto::CreatePartitionsResponse { topic: Some(topic), ..Default::default() }
             }
-            (Err(error), _) => return Err(error),
+            (response, _) => response?,
         };
-        self.client.cache().forget_topic(topic);
-        grown.ok_or(ClientError::Protocol("a grown topic is missing"))
+        self.client.cache().forget_topic(&request.topic);
+        Ok(response)
     }
 
     /// Returns all settings of a topic. An empty name returns the defaults.

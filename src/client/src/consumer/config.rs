@@ -16,9 +16,9 @@ use thalweg_core::group::{Assignor, GroupId, InstanceId, MemberId};
 /// Settings of a [`Consumer`](super::Consumer). The name of Kafka's setting stands in parentheses.
 ///
 /// ```
-/// use thalweg_client::{ConsumerConfig, OffsetReset};
+/// use thalweg_client::ConsumerConfig;
 ///
-/// let config = ConsumerConfig::new("billing").offset_reset(OffsetReset::Earliest).max_poll_records(100_usize);
+/// let config = ConsumerConfig::new("billing").max_poll_records(100_usize);
 /// ```
 #[derive(Clone)]
 #[non_exhaustive]
@@ -56,7 +56,7 @@ pub struct ConsumerConfig {
     /// The time between automatic commits (`auto.commit.interval.ms`). Default 5 s.
     pub auto_commit_interval: Duration,
     /// Where to start in a partition without a committed offset, or with one beyond the end of the log
-    /// (`auto.offset.reset`). Default latest.
+    /// (`auto.offset.reset`). Default: earliest in a group, and latest without one.
     ///
     /// If records were deleted before the consumer read them, it continues at the first remaining record,
     /// except with [`OffsetReset::None`]. [`take_changes`](super::Consumer::take_changes) returns the missed
@@ -65,7 +65,7 @@ pub struct ConsumerConfig {
     /// Time limit for a commit or another call to the group, retries included (`default.api.timeout.ms`).
     /// Default 60 s.
     pub api_timeout: Duration,
-    /// Which records the consumer gets (`isolation.level`). Default: all records below the high watermark.
+    /// Which records the consumer gets (`isolation.level`). Default [`Isolation::ReadCommitted`].
     pub isolation: Isolation,
     /// The number of bytes that each leader may send before the application asks for them. Default 16 MiB.
     pub credit_bytes: u64,
@@ -103,7 +103,11 @@ crate::setters::setters!(ConsumerConfig {
 impl ConsumerConfig {
     /// The defaults, for a member of this group.
     pub fn new(group: impl Into<String>) -> ConsumerConfig {
-        ConsumerConfig { group: Some(group.into()), ..ConsumerConfig::without_group() }
+        ConsumerConfig {
+            group: Some(group.into()),
+            offset_reset: OffsetReset::Earliest,
+            ..ConsumerConfig::without_group()
+        }
     }
 
     /// The defaults, for a consumer without a group. It reads the partitions that are assigned to it, and

@@ -1,5 +1,6 @@
 //! The task that sends heartbeats, so that the consumer stays in its group while the application is busy.
 
+use super::static_members::Admission;
 use super::wire::{self, Identity};
 use crate::client::Client;
 use crate::error::{ClientError, transient};
@@ -17,7 +18,7 @@ use thalweg_core::group::state::Partitions;
 use thalweg_core::group::{MemberEpoch, Membership, Subscription};
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::{ErrorCode, TopicId, TopicName, TopicPartition};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 /// The task's longest sleep. It bounds the delay after which the task notices that `max_poll_interval` has
@@ -39,6 +40,7 @@ pub(super) struct Shared {
     /// Whether the application has asked for records since then, however briefly.
     has_polled: AtomicBool,
     polled: Notify,
+    pub(super) admission: watch::Sender<Admission>,
 }
 
 /// The state of the membership.
@@ -106,6 +108,7 @@ impl Shared {
             poll_interval_passed: AtomicBool::new(false),
             has_polled: AtomicBool::new(false),
             polled: Notify::new(),
+            admission: watch::Sender::default(),
         }
     }
 
@@ -164,6 +167,7 @@ impl Heartbeats {
         let (names, call, consumer_dropped) = (HashMap::new(), None, false);
         let life = rand::random();
         *shared.status() = Status { life, ..Status::default() };
+        shared.admission.send_replace(Admission::Pending);
         Heartbeats {
             client,
             identity,
@@ -237,8 +241,17 @@ impl Heartbeats {
                     );
                     Notice::Lost { at: self.named(&partitions), why }
                 }
-                Event::Left => Notice::Left,
-                Event::Failed(refusal) => Notice::Failed(refusal),
+                Event::Left => {
+                    self.decide_admission(Admission::Settled);
+                    Notice::Left
+                }
+                Event::Failed(refusal) => {
+                    self.decide_admission(match refusal.code {
+                        ErrorCode::FencedInstance => Admission::Fenced(refusal.clone()),
+                        _ => Admission::Settled,
+                    });
+                    Notice::Failed(refusal)
+                }
             };
             // Sending fails if the consumer is dropped. Then the member only has to leave. The queue is
             // bounded by the number of rebalances within one `max_poll_interval`.
@@ -254,6 +267,13 @@ impl Heartbeats {
     fn publish(&self) {
         let epoch = Some(self.member.epoch()).filter(|epoch| *epoch > MemberEpoch::JOIN);
         self.update_status(|status| status.epoch = epoch);
+        if epoch.is_some() {
+            self.decide_admission(Admission::Settled);
+        }
+    }
+
+    fn decide_admission(&self, admission: Admission) {
+        self.update_status(|_| drop(self.shared.admission.send_replace(admission)));
     }
 
     fn update_status(&self, change: impl FnOnce(&mut Status)) {

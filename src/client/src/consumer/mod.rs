@@ -25,6 +25,7 @@ mod rebalance;
 mod received;
 mod records;
 mod start_offsets;
+mod static_members;
 mod transaction;
 mod typed;
 mod wire;
@@ -36,6 +37,7 @@ pub use hooks::{ConsumerInterceptor, OffsetAndMetadata, Rebalance, RebalanceList
 pub use offset_committer::OffsetCommitter;
 pub use records::{ConsumerRecord, RecordHeader};
 pub(crate) use start_offsets::{by_topic, fetch_committed};
+pub(crate) use static_members::StaticMembers;
 use transaction::Remembered;
 pub(crate) use transaction::{OffsetsToSend, SentOffsets};
 pub use typed::{DeserializeError, Deserializer, TypedConsumer, TypedRecord};
@@ -199,6 +201,9 @@ impl Consumer {
             rebalance_timeout: config.max_poll_interval,
         });
         let shared = Arc::new(Shared::new());
+        if identity.instance.is_some() {
+            client.static_members().add(&shared);
+        }
         let rack = config.rack.as_ref().or(client.config().rack.as_ref()).map(|rack| Arc::from(&**rack));
         let reader = PartitionReader::new(client.clone(), config.reader(), rack)?;
         let (commits, durable) = CommitLane::open(

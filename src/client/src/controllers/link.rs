@@ -16,9 +16,11 @@ use thalweg_core::backoff::Backoff;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::codec::MAX_IMAGE_BYTES;
 use thalweg_proto::ApiError;
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use tokio::time::Instant;
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, ConnectError, Request, Status};
 
@@ -231,9 +233,11 @@ where
     })
 }
 
-/// A request with a gRPC timeout header, which tells the controller how long the caller waits.
+/// A request with a gRPC timeout header, which tells the controller how long the caller waits. It asks for the
+/// errors of single items in the response.
 pub fn timed<T>(message: T, within: Duration) -> Request<T> {
     let mut request = Request::new(message);
+    request.metadata_mut().insert(ITEM_ERRORS_HEADER, MetadataValue::from_static(ITEM_ERRORS_IN_RESPONSE));
     request.set_timeout(within);
     request
 }

@@ -1,8 +1,8 @@
 //! Connections to brokers: one for each broker and purpose, so that a large produce request does not delay
 //! control calls.
 
-use super::Token;
 use super::reach::Reach;
+use super::{Token, check_credentials_to};
 use crate::{ClientConfig, ConfigError};
 use futures_util::future::{BoxFuture, Either, FutureExt};
 use hyper_util::rt::TokioIo;
@@ -16,11 +16,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
-use tonic::codegen::http::{Request, Response};
+use tonic::codegen::http::{HeaderValue, Request, Response};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 /// HTTP/2 flow-control window of one stream, in bytes.
@@ -83,7 +84,8 @@ pub(crate) enum Purpose {
     Fetch,
 }
 
-/// A connection to a broker. Its calls carry the client's token, if there is one.
+/// A connection to a broker. Its calls carry the client's token, if there is one. They ask for the errors of
+/// single items in the response, so callers must check every item.
 #[derive(Debug, Clone)]
 pub(crate) struct BrokerChannel {
     channel: Channel,
@@ -112,8 +114,17 @@ impl Channels {
 
     /// The connection to `endpoint` for `purpose`.
     pub(crate) fn get(&self, purpose: Purpose, endpoint: &Arc<str>) -> Result<BrokerChannel, ConfigError> {
+        self.check_token_to(endpoint)?;
         let channel = self.channel(purpose, endpoint)?;
         Ok(BrokerChannel { channel, token: self.config.token.clone(), reach: self.reach(endpoint) })
+    }
+
+    /// Fails if the client has a token that must not be sent to `endpoint`.
+    pub(crate) fn check_token_to(&self, endpoint: &str) -> Result<(), ConfigError> {
+        match self.config.token {
+            Some(_) => check_credentials_to(&self.config, endpoint),
+            None => Ok(()),
+        }
     }
 
     /// What the calls to `endpoint` have shown, for all purposes.
@@ -203,7 +214,8 @@ impl tower::Service<Request<Body>> for BrokerChannel {
         tower::Service::<Request<Body>>::poll_ready(&mut self.channel, context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        request.headers_mut().insert(ITEM_ERRORS_HEADER, HeaderValue::from_static(ITEM_ERRORS_IN_RESPONSE));
         let call = self.call_with_token(request);
         if self.reach.has_answered() {
             return call;

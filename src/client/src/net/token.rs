@@ -15,8 +15,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The largest file that is read, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 
-/// A token that the client sends with each call (`sasl.mechanism=OAUTHBEARER` in Kafka). Use it with
-/// [`tls`](crate::ClientConfig::tls): without encryption, everyone on the way can read it. Cloning is cheap.
+/// A token that the client sends with each call (`sasl.mechanism=OAUTHBEARER` in Kafka). An address other
+/// than loopback needs [`tls`](crate::ClientConfig::tls). Cloning is cheap.
 #[derive(Clone)]
 pub struct Token {
     inner: Arc<Inner>,

@@ -54,7 +54,9 @@ impl Producer {
             Some(first) => Ok(first),
         };
         let topic = first.map_err(|why| SendError::Invalid(why.to_owned()))?.topic;
-        if shared.topics.with(topic, |queues| queues.is_none()) {
+        records.iter().try_for_each(|record| shared.check_timestamp(record))?;
+        let needs_lease = records.iter().any(|record| record.partition.is_none());
+        if needs_lease || shared.topics.with(topic, |queues| queues.is_none()) {
             self.prepare(topic).await?;
         }
         let not_ready = || SendError::MetadataNotReady { topic: topic.to_owned() };

@@ -92,6 +92,9 @@ pub struct ProducerConfig {
     /// Called for each record before it is sent, and for each outcome, in this order (`interceptor.classes`).
     /// Default none. With interceptors, each record is copied once more.
     pub interceptors: Vec<Arc<dyn ProducerInterceptor>>,
+    /// Whether a record is refused if its timestamp can only be meant as seconds. Turn this off to copy records
+    /// exactly. Default true.
+    pub check_timestamps: bool,
 }
 
 impl Default for ProducerConfig {
@@ -112,6 +115,7 @@ impl Default for ProducerConfig {
             retry_backoff_max: Duration::from_secs(1),
             partitioner: Partitioner::default(),
             interceptors: Vec::new(),
+            check_timestamps: true,
         }
     }
 }
@@ -132,6 +136,7 @@ crate::setters::setters!(ProducerConfig {
     retry_backoff_max: Duration,
     partitioner: Partitioner,
     interceptors: Vec<Arc<dyn ProducerInterceptor>>,
+    check_timestamps: bool,
 });
 
 impl ProducerConfig {

@@ -131,7 +131,7 @@ impl Producer {
         let callback: Callback = Box::new(move |outcome, id| {
             callback(outcome.map(|stored| DelayedRecord::new(stored, chosen.or(id))))
         });
-        self.send_with_delay(record, delay, Some(callback)).await.map(drop)
+        self.send_with_delay(record, delay, Some(callback)).await.map(Delivery::leave_to_callback)
     }
 
     async fn send_with_delay(

@@ -16,6 +16,9 @@ use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 /// Takes the outcome of a record, and the id that the broker has made for a delayed one.
 pub(crate) type Callback = Box<dyn FnOnce(Result<RecordMetadata, DeliveryError>, Option<String>) + Send>;
 
+/// A producer's first failure whose [`Delivery`] was dropped unread.
+pub(crate) type UnreadFailure = Arc<Mutex<Option<DeliveryError>>>;
+
 /// The position and time of a run of written records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Written {
@@ -63,6 +66,9 @@ pub(crate) struct BatchState {
     has_message_ids: AtomicBool,
     /// How many failures of its records the application has got.
     reported_failures: AtomicU32,
+    /// Whether a delivery was dropped unread. It changes only while `waiting` is locked.
+    has_unread: AtomicBool,
+    unread_failure: OnceLock<UnreadFailure>,
 }
 
 // Keeps the public type `Delivery` unwind-safe. The locks of `parking_lot` do not implement this trait.
@@ -84,7 +90,8 @@ impl std::fmt::Debug for Waiting {
 }
 
 /// The outcome of one sent record. Await it to learn the record's offset. Dropping it does not cancel the
-/// record. If the record then fails, that is logged as a warning.
+/// record. If the record then fails, so does the next [`flush`](super::Producer::flush) or
+/// [`close`](super::Producer::close).
 #[derive(Debug)]
 pub struct Delivery {
     batch: Arc<BatchState>,
@@ -92,6 +99,8 @@ pub struct Delivery {
     timestamp: Timestamp,
     /// The index of this delivery's waker, once it was polled.
     waker: Option<usize>,
+    /// Whether the application has got the outcome, or gets it in a callback.
+    is_read: AtomicBool,
 }
 
 impl BatchState {
@@ -114,7 +123,32 @@ impl BatchState {
             only_commit_waits: AtomicBool::new(false),
             has_message_ids: AtomicBool::new(false),
             reported_failures: AtomicU32::new(0),
+            has_unread: AtomicBool::new(false),
+            unread_failure: OnceLock::new(),
         })
+    }
+
+    /// Sets where the batch stores its failure if one of its deliveries is dropped unread.
+    pub(crate) fn report_unread_to(&self, failure: &UnreadFailure) {
+        self.unread_failure.get_or_init(|| Arc::clone(failure));
+    }
+
+    /// Notes that a delivery is dropped unread.
+    #[inline]
+    fn note_unread(&self) {
+        if !self.has_unread.load(Ordering::Relaxed) {
+            let _waiting = self.lock();
+            self.has_unread.store(true, Ordering::Relaxed);
+            self.report_unread(self.done.get().map(Vec::as_slice).unwrap_or_default());
+        }
+    }
+
+    fn report_unread(&self, parts: &[Part]) {
+        if let Some(error) = parts.iter().find_map(|part| part.result.as_ref().err())
+            && let Some(failure) = self.unread_failure.get()
+        {
+            failure.lock().get_or_insert_with(|| error.clone());
+        }
     }
 
     /// Notes that the batch has got this record.
@@ -161,6 +195,10 @@ impl BatchState {
         }
         let waiting = {
             let taken = std::mem::take(&mut *waiting);
+            // Before `done` is set, because `flush` returns then.
+            if self.has_unread.load(Ordering::Relaxed) {
+                self.report_unread(&taken.parts);
+            }
             // Set while the lock is held. A delivery checks `done` under the same lock before it registers a
             // waker, so no waker is missed.
             if self.done.set(taken.parts).is_err() {
@@ -272,12 +310,19 @@ impl Drop for BatchState {
 
 impl Delivery {
     pub(crate) fn new(batch: Arc<BatchState>, index: u32, timestamp: Timestamp) -> Delivery {
-        Delivery { batch, index, timestamp, waker: None }
+        Delivery { batch, index, timestamp, waker: None, is_read: AtomicBool::new(false) }
+    }
+
+    /// Drops the delivery of a record whose outcome the application gets in a callback.
+    pub(super) fn leave_to_callback(mut self) {
+        *self.is_read.get_mut() = true;
     }
 
     /// The outcome, if there is one already.
     pub fn try_outcome(&self) -> Option<Result<RecordMetadata, DeliveryError>> {
-        self.batch.outcome(self.index, self.timestamp)
+        self.batch
+            .outcome(self.index, self.timestamp)
+            .inspect(|_| self.is_read.store(true, Ordering::Relaxed))
     }
 
     /// Whether the record was not stored, because it repeats a [`message_id`](super::message_id). False until
@@ -294,6 +339,15 @@ impl Delivery {
     /// The record's partition, as named in the record or chosen by the partitioner.
     pub fn partition(&self) -> PartitionId {
         self.batch.partition
+    }
+}
+
+impl Drop for Delivery {
+    #[inline]
+    fn drop(&mut self) {
+        if !*self.is_read.get_mut() {
+            self.batch.note_unread();
+        }
     }
 }
 

@@ -142,8 +142,8 @@ impl Dispatcher {
         self.refresh = Some(Box::pin(async move {
             let mut outcomes = Vec::with_capacity(topics.len());
             for topic in topics {
-                let outcome = shared.client.refresh(topic.as_str()).await;
-                outcomes.push((topic, outcome.map(|metadata| shared.topics.update(&metadata))));
+                let outcome = shared.refresh(topic.as_str()).await;
+                outcomes.push((topic, outcome));
             }
             outcomes
         }));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName};
 use thalweg_proto::ApiError;
 
-/// Why the producer did not accept a record. No part of the record was sent.
+/// Why the producer did not accept a record, so that no part of it was sent. Also the error of `flush` and `close`.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
@@ -21,7 +21,7 @@ pub enum SendError {
         /// How long the call waited.
         waited: Duration,
     },
-    /// The topic's metadata is not in the cache. `try_send` does not wait for it; `send` does.
+    /// The topic's metadata is not in the cache, or its partition count is too old. `try_send` does not wait for it; `send` does.
     #[error("the metadata of topic {topic} is not there yet; use send, or call prepare first")]
     MetadataNotReady {
         /// The topic.
@@ -55,12 +55,15 @@ pub enum SendError {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// The delay or the condition is not valid, or the producer's settings do not allow it.
+    /// The timestamp, the delay or the condition is not valid, or the producer's settings do not allow it.
     #[error("{0}")]
     Invalid(String),
     /// The producer was closed, or its tasks have ended.
     #[error("the producer is closed")]
     Closed,
+    /// From `flush` and `close`: a record has failed, and its [`Delivery`](super::Delivery) was dropped unread.
+    #[error("an earlier record was not delivered: {0}")]
+    NotDelivered(DeliveryError),
 }
 
 impl SendError {
@@ -68,6 +71,7 @@ impl SendError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             SendError::Metadata { source, .. } => source.code(),
+            SendError::NotDelivered(error) => error.code(),
             SendError::UnknownPartition { .. } => Some(ErrorCode::UnknownPartition),
             SendError::RecordTooLarge { .. } => Some(ErrorCode::MessageTooLarge),
             SendError::Invalid(_) => Some(ErrorCode::InvalidRequest),
@@ -83,6 +87,7 @@ impl SendError {
             SendError::UnknownPartition { .. }
             | SendError::RecordTooLarge { .. }
             | SendError::Invalid(_)
+            | SendError::NotDelivered(_)
             | SendError::Closed => false,
         }
     }

@@ -19,6 +19,7 @@ mod failure_log;
 mod inbox;
 mod interceptor;
 mod lane;
+mod lease;
 mod memory;
 mod partitioner;
 mod queue;
@@ -108,31 +109,31 @@ impl Producer {
     }
 
     /// Sends all buffered records at once, and waits until every record sent before this call has an outcome.
-    /// Failed deliveries do not fail this call: see each [`Delivery`] or
-    /// [`failed_records`](Self::failed_records).
+    /// Fails with [`SendError::NotDelivered`] if a record has failed whose [`Delivery`] was dropped unread, unless
+    /// an earlier call has reported that.
     pub async fn flush(&self) -> Result<(), SendError> {
         let shared = self.shared();
         shared.topics.flush_all();
         for batch in shared.tracker.snapshot() {
             batch.finished().await;
         }
-        Ok(())
+        // A transaction reports its failed records itself.
+        let unread = shared.tracker.take_unread_failure().filter(|_| shared.transactional_id.is_none());
+        unread.map_or(Ok(()), |error| Err(SendError::NotDelivered(error)))
     }
 
     /// Closes the producer and all its clones: accepts no more records, sends the buffered ones and waits for
-    /// their outcomes. This takes at most about `delivery_timeout`. Failed deliveries do not fail this call:
-    /// see each [`Delivery`], or [`failed_records`](Self::failed_records) of a clone.
+    /// their outcomes. This takes at most about `delivery_timeout`. Fails like [`flush`](Self::flush).
     pub async fn close(self) -> Result<(), SendError> {
         let shared = Arc::clone(self.shared());
         shared.closing.cancel();
-        self.flush().await?;
+        let flushed = self.flush().await;
         shared.tasks.close();
         shared.tasks.wait().await;
-        Ok(())
+        flushed
     }
 
     /// The number of accepted records that were not delivered, over all clones, since the producer was made.
-    /// This is for programs that drop their deliveries.
     pub fn failed_records(&self) -> u64 {
         self.shared().tracker.outcomes().failed_records()
     }

@@ -50,7 +50,7 @@ impl<'a> Record<'a> {
         self
     }
 
-    /// Sets the timestamp. Without this, it is the current time.
+    /// Sets the timestamp, in milliseconds since 1970. Without this, it is the current time.
     #[must_use]
     pub const fn timestamp(mut self, timestamp: Timestamp) -> Self {
         self.0.timestamp = Some(timestamp);

@@ -11,6 +11,7 @@ use super::queue::{PartitionQueue, QueueClosed, QueueState};
 use super::record::{OwnedRecord, ProducerRecord, RecordMetadata};
 use super::shared::Shared;
 use super::topics::TopicQueues;
+use crate::timestamps::refuse_seconds;
 use crate::trace::SendSpan;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 
 /// Why a record cannot be appended to a batch at once.
 pub(super) enum Obstacle {
-    /// The topic's partitions are unknown.
+    /// The topic's partitions are unknown, or the record depends on their number and its lease has ended.
     Topic,
     /// A new batch needs this many bytes of buffer memory.
     Memory(usize),
@@ -36,7 +37,8 @@ impl Producer {
     /// Appends a record to its partition's batch. [`linger`](super::ProducerConfig::linger) says when it is sent.
     /// Await the returned [`Delivery`] for the record's offset.
     ///
-    /// Waits at most `max_block` for buffer memory, and for the metadata of a new topic. Cancel safe: if the
+    /// Waits at most `max_block` for buffer memory, and for the metadata of a new topic. A record whose key or
+    /// message id selects its partition also waits if the partition count is older than 2 s. Cancel safe: if the
     /// future is dropped while it waits, the record is not sent.
     ///
     /// ```no_run
@@ -76,7 +78,8 @@ impl Producer {
 
     /// Sends a record like [`send`](Self::send), but never waits. Fails with [`SendError::BufferFull`] or
     /// [`SendError::MetadataNotReady`] instead. Call [`prepare`](Self::prepare) first to fetch the topic's
-    /// metadata.
+    /// metadata. The first record with a key or message id after a pause of a second or more can also fail with
+    /// `MetadataNotReady`, while the partition count is fetched again. Use `send` for that record.
     pub fn try_send<'a>(&self, record: impl Into<ProducerRecord<'a>>) -> Result<Delivery, SendError> {
         self.try_send_record(record.into())
     }
@@ -112,21 +115,27 @@ impl Producer {
         record: ProducerRecord<'_>,
         callback: Callback,
     ) -> Result<(), SendError> {
-        self.send_any(record, Some(callback), false).await.map(drop)
+        self.send_any(record, Some(callback), false).await.map(Delivery::leave_to_callback)
     }
 
     /// Fetches a topic's metadata, so that [`try_send`](Self::try_send) finds it in the cache. Waits at most
     /// `max_block`.
     pub async fn prepare(&self, topic: &str) -> Result<(), SendError> {
+        self.partition_count(topic).await.map(drop)
+    }
+
+    /// The topic's current number of partitions, for a program that maps keys to partitions itself. Call this for
+    /// each record. It waits, at most `max_block`, only if the count was last used more than a second ago.
+    pub async fn partition_count(&self, topic: &str) -> Result<u32, SendError> {
         let shared = self.shared();
-        let limit = shared.config.max_block;
-        match tokio::time::timeout(limit, shared.client.metadata(topic)).await {
-            Ok(Ok(metadata)) => {
-                shared.topics.update(&metadata);
-                Ok(())
+        let deadline = Instant::now() + shared.config.max_block;
+        loop {
+            let leased =
+                |known: Option<&TopicQueues>| Some(known.filter(|known| shared.use_lease(known))?.count());
+            match shared.topics.with(topic, leased) {
+                Some(count) => return Ok(count),
+                None => shared.renew_lease(topic, deadline).await?,
             }
-            Ok(Err(source)) => Err(SendError::Metadata { topic: topic.to_owned(), source: Box::new(source) }),
-            Err(_) => Err(SendError::MetadataNotReady { topic: topic.to_owned() }),
         }
     }
 
@@ -161,15 +170,13 @@ impl Producer {
         let mut refreshed = false;
         loop {
             match why {
-                Obstacle::Topic => self.prepare(record.topic).await?,
+                Obstacle::Topic => shared.renew_lease(record.topic, deadline).await?,
                 Obstacle::Memory(bytes) => reserved = shared.wait_for_memory(bytes, begun).await?,
                 // The topic may have got more partitions since its metadata was fetched.
                 Obstacle::Final(SendError::UnknownPartition { .. }) if !refreshed => {
                     refreshed = true;
-                    let refresh = tokio::time::timeout_at(deadline, shared.client.refresh(record.topic));
-                    if let Ok(Ok(metadata)) = refresh.await {
-                        shared.topics.update(&metadata);
-                    }
+                    // If this fails, the next attempt reports the unknown partition.
+                    let _ = tokio::time::timeout_at(deadline, shared.refresh(record.topic)).await;
                 }
                 why => return Err(shared.to_send_error(why, record.topic)),
             }
@@ -241,9 +248,17 @@ impl Shared {
         span: Option<&SendSpan>,
         is_delayed: bool,
     ) -> Result<Delivery, Obstacle> {
-        record.message_id().map_err(|error| Obstacle::Final(SendError::Invalid(error.to_string())))?;
+        let id =
+            record.message_id().map_err(|error| Obstacle::Final(SendError::Invalid(error.to_string())))?;
+        self.check_timestamp(record).map_err(Obstacle::Final)?;
+        let needs_lease = record.partition.is_none()
+            && match self.config.partitioner {
+                Partitioner::Default => id.is_some() || record.key.is_some(),
+                Partitioner::RoundRobin => id.is_some(),
+                Partitioner::Custom(_) => true,
+            };
         self.topics.with(record.topic, |topic| {
-            let topic = topic.ok_or(Obstacle::Topic)?;
+            let topic = topic.filter(|topic| !needs_lease || self.use_lease(topic)).ok_or(Obstacle::Topic)?;
             let (partition, sticky) = self.choose(topic, record);
             let index = usize::try_from(partition.get()).unwrap_or(usize::MAX);
             let Some(queue) = topic.queues.get(index) else {
@@ -294,6 +309,12 @@ impl Shared {
             }
             Ok(delivery)
         })
+    }
+
+    #[inline]
+    pub(super) fn check_timestamp(&self, record: &ProducerRecord<'_>) -> Result<(), SendError> {
+        let checked = record.timestamp.filter(|_| self.config.check_timestamps);
+        checked.map_or(Ok(()), refuse_seconds).map_err(SendError::Invalid)
     }
 
     /// Opens a batch of `limit` bytes, or of `size` bytes if its first record needs more.

@@ -12,6 +12,7 @@ use crate::Client;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -36,6 +37,8 @@ pub(crate) struct Shared {
     /// Cancelled when the senders must end.
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
+    /// Runs the renewals of leases. Records may be sent from any thread.
+    pub(crate) runtime: Handle,
     /// Whether there are neither interceptors nor a tracer, so that records need no extra work.
     pub(crate) plain: bool,
     /// Set when the buffer memory is used up, to send all open batches.
@@ -68,6 +71,7 @@ impl Shared {
             closing: CancellationToken::new(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            runtime: Handle::current(),
             memory_pressure: AtomicBool::new(false),
         }
     }

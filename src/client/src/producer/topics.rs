@@ -1,6 +1,7 @@
 //! The topics and partitions that a producer uses.
 
 use super::error::DeliveryError;
+use super::lease::Lease;
 use super::queue::{PartitionQueue, QueueState};
 use crate::TopicMetadata;
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -21,6 +22,8 @@ pub(crate) struct TopicQueues {
     /// The partition that currently gets the records without a key.
     sticky: AtomicU32,
     round_robin: AtomicU32,
+    /// The lease on the number of `queues`.
+    pub(super) lease: Lease,
 }
 
 /// All topics of the producer. Read for every record, and written when a topic is new or gets more
@@ -56,8 +59,8 @@ impl Topics {
 
     /// Adds a new topic, or new partitions of a known topic. Partitions are removed only if the topic's id
     /// has changed, which means that the topic was created again. Fewer partitions with the same id come from
-    /// a broker that lags behind.
-    pub(crate) fn update(&self, metadata: &TopicMetadata) {
+    /// a broker that lags behind. Returns the topic as it is now.
+    pub(crate) fn update(&self, metadata: &TopicMetadata) -> Arc<TopicQueues> {
         let _writing = self.writing.lock();
         let all = self.all.load_full();
         let known = all.get(&metadata.name);
@@ -66,10 +69,13 @@ impl Topics {
         {
             queue.set_leaderless(partition.leader_id.get() < 0);
         }
-        if known
-            .is_some_and(|known| known.queues.len() >= metadata.partitions.len() && known.id == metadata.id)
+        if let Some(known) = known
+            && known.queues.len() >= metadata.partitions.len()
+            && known.id == metadata.id
         {
-            return;
+            // A caller of `with` may have stored a replaced version of the topic, whose lease is never extended.
+            self.last.store(None);
+            return Arc::clone(known);
         }
         let mut queues = known.map_or_else(Vec::new, |known| known.queues.clone());
         let recreated = known.is_some_and(|known| known.id != metadata.id);
@@ -90,9 +96,10 @@ impl Topics {
             queues,
             sticky: AtomicU32::new(u32::try_from(first).unwrap_or(0)),
             round_robin: AtomicU32::new(0),
+            lease: Lease::new(),
         });
         let mut grown = HashMap::clone(&all);
-        grown.insert(topic.name.clone(), topic);
+        grown.insert(topic.name.clone(), Arc::clone(&topic));
         self.all.store(Arc::new(grown));
         self.last.store(None);
         for queue in gone.iter().flat_map(|queue| [queue, queue.delayed()]) {
@@ -102,6 +109,7 @@ impl Topics {
                 partitions: metadata.partitions.len(),
             });
         }
+        topic
     }
 
     /// Called once for each queue that gets [`QueueState::is_addressed`].

@@ -1,6 +1,6 @@
 //! Tracks the batches without an outcome, for which `flush` waits, and what became of the others.
 
-use super::delivery::BatchState;
+use super::delivery::{BatchState, UnreadFailure};
 use super::error::DeliveryError;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -15,6 +15,7 @@ pub(crate) struct Tracker {
     state: Mutex<State>,
     /// Notified when the last batch gets its outcome.
     pub(crate) emptied: Notify,
+    unread_failure: UnreadFailure,
 }
 
 /// The outcomes of all records, or of the records of one transaction.
@@ -49,12 +50,18 @@ pub(crate) struct Tracked {
 
 impl Tracker {
     pub(crate) fn track(self: &Arc<Tracker>, batch: &Arc<BatchState>) -> Tracked {
+        batch.report_unread_to(&self.unread_failure);
         let mut state = self.lock();
         let id = state.next;
         state.next += 1;
         state.open.insert(id, Arc::clone(batch));
         let outcomes = Arc::clone(state.held.as_ref().unwrap_or(&state.outcomes));
         Tracked { tracker: Arc::clone(self), outcomes, id }
+    }
+
+    /// The first failure since the last call whose delivery was dropped unread.
+    pub(crate) fn take_unread_failure(&self) -> Option<DeliveryError> {
+        self.unread_failure.lock().take()
     }
 
     /// The batches that have no outcome at this moment.

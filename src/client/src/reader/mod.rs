@@ -64,7 +64,7 @@ pub enum OffsetReset {
 /// Settings of a [`PartitionReader`]. The name of Kafka's setting stands in parentheses.
 #[derive(Debug, Clone)]
 pub struct ReaderConfig {
-    /// Which records the reader gets (`isolation.level`). Default: all records below the high watermark.
+    /// Which records the reader gets (`isolation.level`). Default [`Isolation::ReadCommitted`].
     pub isolation: Isolation,
     /// The number of bytes that each leader may send before the caller asks for them. Default 16 MiB.
     pub credit_bytes: u64,

@@ -36,18 +36,17 @@ use tokio::time::Instant;
 
 /// Sends records in transactions. Made by [`Client::transactional_producer`].
 ///
-/// Readers with [`Isolation::ReadCommitted`](crate::Isolation::ReadCommitted) get the records of a
-/// transaction when it is committed, and never those of an aborted one. If the transaction also has the
-/// offsets of a consumer, a program that reads, processes and writes counts each record exactly once, even if
-/// it is killed and restarted:
+/// By default, readers get the records of a transaction when it is committed, and never those of an aborted
+/// one. If the transaction also has the offsets of a consumer, a program that reads, processes and writes counts
+/// each record exactly once, even if it is killed and restarted:
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use thalweg_client::{Client, ConsumerConfig, Isolation, Record};
+/// use thalweg_client::{Client, ConsumerConfig, Record};
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let client = Client::connect("127.0.0.1:9292").await?;
-/// let config = ConsumerConfig::new("billing").isolation(Isolation::ReadCommitted).enable_auto_commit(false);
+/// let config = ConsumerConfig::new("billing").enable_auto_commit(false);
 /// let mut consumer = client.consumer(config)?;
 /// consumer.subscribe(["orders"])?;
 /// let mut producer = client.transactional_producer("billing-1").await?;
@@ -160,6 +159,7 @@ impl TransactionalProducer {
         let TransactionalProducerConfig { id, timeout, renew_after, producer } = config;
         let (id, limit): (Arc<str>, _) = (id.into(), producer.max_block);
         let coordinator = Coordinator { client: client.clone(), id: Arc::clone(&id), timeout, limit };
+        client.static_members().joined(limit).await?;
         let identity = coordinator.init_producer(None).await?;
         let producer = Producer::start_transactional(client, producer, id);
         let next = Next::Ready(identity);
@@ -304,6 +304,11 @@ impl<'a> Transaction<'a> {
     pub fn try_send<'r>(&self, record: impl Into<ProducerRecord<'r>>) -> Result<Delivery, TransactionError> {
         self.check_usable()?;
         self.accepted(self.owner.producer.try_send(record))
+    }
+
+    /// The topic's current number of partitions: see [`Producer::partition_count`](crate::Producer::partition_count).
+    pub async fn partition_count(&self, topic: &str) -> Result<u32, TransactionError> {
+        Ok(self.owner.producer.partition_count(topic).await?)
     }
 
     /// Sends a record like [`send`](Self::send), and calls `callback` with its outcome: see

@@ -316,7 +316,7 @@ impl ProducerService for Broker {
                 let ack = ProduceStreamAck {
                     correlation_id: request.correlation_id,
                     outcome: Some(outcome),
-                    next_transaction: None,
+                    ..Default::default()
                 };
                 let _ = answers.send(Ok(ProduceStreamResponse { event: Some(Event::Ack(ack)) })).await;
             }

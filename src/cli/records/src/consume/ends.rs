@@ -1,107 +1,96 @@
 //! The ends of partitions, for commands that read what exists now and then stop.
 
+use crate::open_transactions::{high_watermark, wait_until_ended};
 use std::collections::BTreeMap;
 use thalweg_cli_common::error::CliError;
-use thalweg_client::{Chunk, Client, Isolation, PartitionReader, Start, TopicChange};
-use thalweg_core::{Offset, PartitionId, TopicPartition};
+use thalweg_client::{Chunk, Client, Isolation, PartitionReader, TopicChange};
+use thalweg_core::{Offset, TopicPartition};
 
 /// The partitions that are not read to their end yet, with their ends.
 #[derive(Debug)]
-pub struct Ends(BTreeMap<(String, i32), Offset>);
+pub struct Ends(BTreeMap<TopicPartition, Offset>);
 
 impl Ends {
-    /// The ends of all partitions of `topics`, as they are now. Partitions that `reader` has nothing to read
-    /// in are left out. The reader is not changed; a shared reference to it could not move between threads.
+    /// The ends of the partitions of `topics` that `reader` reads, as they are now. A reader of committed records
+    /// waits here for the open transactions that it would meet. Call [`follow`](Self::follow) once the reader is
+    /// at its start. The reader is not changed; a shared reference to it could not move between threads.
     pub async fn of(
         client: &Client,
         reader: &mut PartitionReader,
         topics: &[String],
         isolation: Isolation,
+        timeout_ms: Option<u64>,
     ) -> Result<Ends, CliError> {
-        let mut ends = BTreeMap::new();
-        for topic in topics {
-            let metadata = client.metadata(topic).await.map_err(CliError::failed)?;
-            for partition in metadata.partitions.iter().map(|known| known.partition) {
-                let Some(start) = reader.position(topic, partition) else { continue };
-                let end = end_of(client, topic, partition, isolation).await?;
-                if start < end {
-                    ends.insert((topic.clone(), partition.get()), end);
-                }
-            }
+        let mut partitions = partitions_of(client, topics).await?;
+        partitions.retain(|at| reader.position(at.topic.as_str(), at.partition).is_some());
+        let ends = high_watermarks(client, partitions).await?;
+        if isolation == Isolation::ReadCommitted {
+            let mut unread = ends.clone();
+            unread.retain(|at, end| is_unread(reader, at, *end));
+            wait_until_ended(client, &unread, timeout_ms).await?;
         }
         Ok(Ends(ends))
     }
 
     /// The end of a partition. `None` if the partition has nothing more to read.
-    pub fn end_of(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
-        self.0.get(&(topic.to_owned(), partition.get())).copied()
+    pub fn end_of(&self, at: &TopicPartition) -> Option<Offset> {
+        self.0.get(at).copied()
     }
 
     /// A chunk was read.
     pub fn read(&mut self, chunk: &Chunk) {
-        let key = (chunk.topic.to_string(), chunk.partition.get());
-        if self.0.get(&key).is_some_and(|end| chunk.next_offset >= *end) {
-            self.0.remove(&key);
+        let at = TopicPartition::new(chunk.topic.0.clone(), chunk.partition);
+        if self.0.get(&at).is_some_and(|end| chunk.next_offset >= *end) {
+            self.0.remove(&at);
         }
     }
 
     /// Removes what will never be read: the ends of a topic that was created again, and the ends that the
-    /// reader has passed because the records before them were deleted.
+    /// reader has passed without a record.
     pub fn follow(&mut self, reader: &PartitionReader, changes: &[TopicChange]) {
-        let is_new = |topic: &str| {
-            changes.iter().any(
-                |change| matches!(change, TopicChange::CreatedAnew { topic: new } if new.as_str() == topic),
-            )
+        let is_new = |at: &TopicPartition| {
+            changes
+                .iter()
+                .any(|change| matches!(change, TopicChange::CreatedAnew { topic } if *topic == at.topic))
         };
-        self.0.retain(|(topic, partition), end| {
-            let position = reader.position(topic, PartitionId(*partition));
-            !is_new(topic) && position.is_some_and(|position| position < *end)
-        });
+        self.0.retain(|at, end| !is_new(at) && is_unread(reader, at, *end));
     }
 
     /// Whether all partitions are read to their ends.
     pub fn are_reached(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// One of the partitions that are not read to their ends.
+    pub fn first_unread(&self) -> Option<&TopicPartition> {
+        self.0.keys().next()
+    }
 }
 
-/// The end of a partition, as it is now. Prints a note if an open transaction holds back later records.
-pub async fn end_of(
+fn is_unread(reader: &PartitionReader, at: &TopicPartition, end: Offset) -> bool {
+    reader.position(at.topic.as_str(), at.partition).is_some_and(|position| position < end)
+}
+
+/// All partitions of these topics.
+pub async fn partitions_of(client: &Client, topics: &[String]) -> Result<Vec<TopicPartition>, CliError> {
+    let mut all = Vec::new();
+    for topic in topics {
+        let metadata = client.metadata(topic).await.map_err(CliError::failed)?;
+        let partitions = metadata.partitions.iter();
+        all.extend(partitions.map(|known| TopicPartition::new(metadata.name.clone(), known.partition)));
+    }
+    Ok(all)
+}
+
+/// The high watermarks of these partitions.
+pub async fn high_watermarks(
     client: &Client,
-    topic: &str,
-    partition: PartitionId,
-    isolation: Isolation,
-) -> Result<Offset, CliError> {
-    let admin = client.admin();
-    // An error here must not end the command early without a word. Ask for the end of all records first:
-    // records that arrive between the two calls are not held back.
-    let all = match isolation {
-        Isolation::ReadCommitted => admin.offset_of(topic, partition, Start::Latest).await,
-        Isolation::ReadUncommitted => Ok(Offset::ZERO),
-    };
-    let all = all.map_err(CliError::failed)?;
-    let end = admin.offset_with(topic, partition, Start::Latest, isolation).await;
-    let end = end.map_err(CliError::failed)?;
-    if end < all {
-        eprintln!(
-            "note: an open transaction holds back the records from offset {end} in {topic}-{partition}: thalweg transaction list \
-             --topic {topic}"
-        );
-    }
-    Ok(end)
-}
-
-/// Prints a note for each of these partitions in which an open transaction holds back records. For commands
-/// that end because no record arrives.
-pub async fn note_held_back(client: &Client, partitions: Vec<TopicPartition>, isolation: Isolation) {
-    if !matches!(isolation, Isolation::ReadCommitted) {
-        return;
-    }
+    partitions: Vec<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, Offset>, CliError> {
+    let mut ends = BTreeMap::new();
     for at in partitions {
-        if let Err(error) = end_of(client, at.topic.as_str(), at.partition, isolation).await {
-            return eprintln!(
-                "warning: it is not known whether open transactions hold back records: {error}"
-            );
-        }
+        let end = high_watermark(client, &at).await?;
+        ends.insert(at, end);
     }
+    Ok(ends)
 }

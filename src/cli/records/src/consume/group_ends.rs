@@ -1,11 +1,12 @@
 //! `consume --group --until-end`: finds out whether the group has read what existed at the start.
 
-use super::ends::end_of;
+use super::ends::{high_watermarks, partitions_of};
+use crate::open_transactions::wait_until_ended;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Client, Consumer, Isolation};
-use thalweg_core::{Offset, TopicName, TopicPartition};
+use thalweg_core::{Offset, TopicPartition};
 
 /// Time limit of a request for committed offsets. Reading waits for it.
 const COMMITTED_LIMIT: Duration = Duration::from_secs(1);
@@ -14,20 +15,25 @@ const COMMITTED_LIMIT: Duration = Duration::from_secs(1);
 pub struct GroupEnds(BTreeMap<TopicPartition, Offset>);
 
 impl GroupEnds {
-    /// The ends of all partitions of `topics`, as they are now.
-    pub async fn of(client: &Client, topics: &[String], isolation: Isolation) -> Result<GroupEnds, CliError> {
-        let mut ends = BTreeMap::new();
-        for topic in topics {
-            let metadata = client.metadata(topic).await.map_err(CliError::failed)?;
-            let name = TopicName::new(topic).map_err(CliError::failed)?;
-            for partition in metadata.partitions.iter().map(|known| known.partition) {
-                let end = end_of(client, topic, partition, isolation).await?;
-                if end > Offset::ZERO {
-                    ends.insert(TopicPartition::new(name.clone(), partition), end);
-                }
-            }
+    /// The ends of all partitions of `topics`, as they are now. A reader of committed records waits here for the
+    /// open transactions.
+    pub async fn of(
+        client: &Client,
+        topics: &[String],
+        isolation: Isolation,
+        timeout_ms: Option<u64>,
+    ) -> Result<GroupEnds, CliError> {
+        let mut ends = high_watermarks(client, partitions_of(client, topics).await?).await?;
+        ends.retain(|_, end| *end > Offset::ZERO);
+        if isolation == Isolation::ReadCommitted {
+            wait_until_ended(client, &ends, timeout_ms).await?;
         }
         Ok(GroupEnds(ends))
+    }
+
+    /// One of the partitions that the group had not read to their ends at the last check.
+    pub fn first_unread(&self) -> Option<&TopicPartition> {
+        self.0.keys().next()
     }
 
     /// Whether the group has read all partitions to their ends. This member's positions count for its own

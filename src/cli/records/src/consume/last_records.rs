@@ -1,6 +1,7 @@
 //! Finds the last records of partitions for `--tail`. Not every offset has a record: the ends of transactions
 //! take offsets too, and compaction removes records.
 
+use super::ends::{Ends, partitions_of};
 use crate::stalls::unread;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,32 +21,24 @@ const READ_LIMIT: Duration = Duration::from_secs(10);
 /// How often to check whether the reader has passed the end without a record.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Moves the partitions of a topic that `reader` reads to their last `count` records.
+/// Moves the partitions of `topics` that `reader` reads to their last `count` records before `ends`. Without
+/// `ends`, the reader must be at the end of each partition.
 pub async fn start_there(
     client: &Client,
     reader: &mut PartitionReader,
-    topic: &str,
+    topics: &[String],
     count: u32,
     isolation: Isolation,
+    ends: Option<&Ends>,
 ) -> Result<(), CliError> {
-    let metadata = client.metadata(topic).await.map_err(|error| refused(error, Some(topic)))?;
-    let read = metadata.partitions.iter().map(|known| known.partition);
-    let read = read.filter(|partition| reader.position(topic, *partition).is_some());
-    let partitions: Vec<_> = read.map(|partition| (topic.to_owned(), partition)).collect();
-    let found = client.admin().partition_offsets(&partitions).await;
-    let found = found.map_err(|error| refused(error, Some(topic)))?;
-    if found.len() < partitions.len() {
-        let missing = partitions.len() - found.len();
-        eprintln!(
-            "warning: the last records of {missing} partitions of {topic} are left out: no leader answers"
-        );
-    }
-    for offsets in found {
-        let end = client.admin().offset_with(topic, offsets.partition, Start::Latest, isolation).await;
-        let end = end.map_err(|error| refused(error, Some(topic)))?;
-        let mut search = Search { client, topic, partition: offsets.partition, isolation, end, count };
-        let start = search.run(offsets.log_start).await?;
-        reader.seek(topic, offsets.partition, Start::Offset(start)).await.map_err(CliError::failed)?;
+    for at in partitions_of(client, topics).await? {
+        let (topic, partition) = (at.topic.as_str(), at.partition);
+        let Some(position) = reader.position(topic, partition) else { continue };
+        let end = ends.and_then(|ends| ends.end_of(&at)).unwrap_or(position);
+        let log_start = client.admin().offset_of(topic, partition, Start::Earliest).await;
+        let log_start = log_start.map_err(|error| refused(error, Some(topic)))?;
+        let start = Search { client, topic, partition, isolation, end, count }.run(log_start).await?;
+        reader.seek(topic, partition, Start::Offset(start)).await.map_err(CliError::failed)?;
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! Reads as a member of a consumer group. Records are committed only after they are printed.
 
-use super::ends::note_held_back;
 use super::group_ends::GroupEnds;
 use super::printer::{Next, Printer};
 use super::standalone::print_changes;
 use super::topics::PatternTopics;
-use crate::stalls::{check_object_store, unread};
+use crate::open_transactions::note_held_back;
+use crate::stalls::{check_object_store, end_not_reached, unread};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,6 +54,8 @@ pub async fn run(client: &Client, group: &str, args: &ConsumeArgs, printer: Prin
             "to change the group's offsets: thalweg group reset-offsets {group} --to-offset N"
         )));
     }
+    // Before the member joins: it would keep its partitions from other members while it waits.
+    let ends = ends(client, args).await?;
     let shared =
         Arc::new(SharedState { state: Mutex::new(State::new(printer)), failed: AtomicBool::new(false) });
     let config = config(group, args, &shared);
@@ -64,24 +66,26 @@ pub async fn run(client: &Client, group: &str, args: &ConsumeArgs, printer: Prin
         None => consumer.subscribe(&args.topics),
     }
     .map_err(refuse)?;
-    let ends = match (args.until_end, &args.member.pattern) {
-        (false, _) => None,
-        (true, None) => Some(GroupEnds::of(client, &args.topics, args.isolation.into()).await?),
-        (true, Some(pattern)) => {
-            let topics = PatternTopics::new(pattern)?.find_new(client).await?;
-            Some(GroupEnds::of(client, &topics, args.isolation.into()).await?)
-        }
-    };
     let interval = Duration::from_millis(args.member.commit_interval_ms);
     let mut member = Member { consumer, shared, interval, ends };
     let printed = tokio::select! {
         printed = member.print(client, group, args) => printed,
-        stopped = super::stop_printing() => stopped,
+        stopped = super::stop_printing(args) => stopped,
     };
     let shared = Arc::clone(&member.shared);
     let left = member.leave().await;
     printed.and(left)?;
     shared.lock().printer.check_count(args)
+}
+
+/// The ends for `--until-end`.
+async fn ends(client: &Client, args: &ConsumeArgs) -> Result<Option<GroupEnds>, CliError> {
+    let topics = match &args.member.pattern {
+        _ if !args.until_end => return Ok(None),
+        Some(pattern) => PatternTopics::new(pattern)?.find_new(client).await?,
+        None => args.topics.clone(),
+    };
+    GroupEnds::of(client, &topics, args.isolation.into(), args.timeout_ms).await.map(Some)
 }
 
 fn config(group: &str, args: &ConsumeArgs, shared: &Arc<SharedState>) -> ConsumerConfig {
@@ -92,10 +96,10 @@ fn config(group: &str, args: &ConsumeArgs, shared: &Arc<SharedState>) -> Consume
     config.assignor = member.assignor.clone();
     config.session_timeout = member.session_timeout_ms.map(Duration::from_millis).unwrap_or_default();
     config.max_poll_interval = Duration::from_millis(member.max_poll_interval_ms);
-    config.offset_reset = match (member.auto_offset_reset, args.from_beginning) {
-        (Some(ResetTo::Earliest), _) | (None, true) => OffsetReset::Earliest,
-        (Some(ResetTo::Latest), _) | (None, false) => OffsetReset::Latest,
-        (Some(ResetTo::None), _) => OffsetReset::None,
+    config.offset_reset = match member.auto_offset_reset {
+        Some(ResetTo::Earliest) | None => OffsetReset::Earliest,
+        Some(ResetTo::Latest) => OffsetReset::Latest,
+        Some(ResetTo::None) => OffsetReset::None,
     };
     config.isolation = args.isolation.into();
     // Printed records are committed below, after a flush.
@@ -183,6 +187,9 @@ impl Member {
                         None => {
                             let positions = self.positions();
                             check_object_store(client, positions).await?;
+                            if let Some(at) = self.ends.as_ref().and_then(GroupEnds::first_unread) {
+                                return Err(end_not_reached(at));
+                            }
                             let partitions = self.consumer.assignment();
                             note_held_back(client, partitions, args.isolation.into()).await;
                             Ok(())
@@ -396,7 +403,7 @@ impl State {
     }
 
     /// Stores the consumer's position of a partition. The position is committed even if nothing was printed:
-    /// otherwise the next owner would start at the end of the log and miss the records written meanwhile.
+    /// with `--auto-offset-reset latest`, the next owner would otherwise miss the records written meanwhile.
     fn set_position(&mut self, at: &TopicPartition, given: Option<OffsetAndMetadata>) {
         let Some(given) = given.filter(|_| self.unfinished.as_ref() != Some(at)) else { return };
         if self.printed.get(at).is_none_or(|printed| printed.offset != given.offset) {

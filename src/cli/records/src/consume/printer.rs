@@ -6,7 +6,7 @@ use serde_json::json;
 use std::collections::HashSet;
 use std::io::{self, BufWriter, Write};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::records::{ConsumeArgs, Formatter, IsolationArg};
+use thalweg_cli_args::records::{ConsumeArgs, Formatter};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::format::Format;
 use thalweg_cli_common::global::{Global, OutputFormat};
@@ -50,8 +50,6 @@ pub struct Printer {
     iso_times: bool,
     left: Option<u64>,
     printed: u64,
-    /// Whether to warn at the first record of a transaction. JSON output may be written to a topic again.
-    warns_of_transactions: bool,
 }
 
 impl Printer {
@@ -64,10 +62,6 @@ impl Printer {
             (None, None, OutputFormat::Text) => Style::Value,
         };
         Printer {
-            warns_of_transactions: matches!(
-                (&style, args.isolation),
-                (Style::Json, IsolationArg::ReadUncommitted)
-            ),
             out: BufWriter::with_capacity(BUFFER, io::stdout()),
             style,
             filter: args.filter.clone().unwrap_or_default(),
@@ -151,17 +145,6 @@ impl Printer {
         end: Offset,
         most: Duration,
     ) -> Result<(Offset, Next), CliError> {
-        if self.warns_of_transactions {
-            let batches = chunk.batches().map_while(Result::ok);
-            let mut wanted = batches.take_while(|batch| batch.header.base_offset < end);
-            if wanted.any(|batch| batch.header.attributes.is_transactional()) {
-                self.warns_of_transactions = false;
-                eprintln!(
-                    "warning: the output has records of transactions, which may be aborted or open. They all count if \
-                     you produce them again; to leave those out, add --isolation read_committed"
-                );
-            }
-        }
         // `block_in_place` lets heartbeats continue, even on one processor.
         block_in_place(|| {
             let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());

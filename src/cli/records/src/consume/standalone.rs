@@ -1,12 +1,13 @@
 //! Reads topics, or one partition, without a consumer group.
 
-use super::ends::{Ends, note_held_back};
+use super::ends::Ends;
 use super::last_records;
 use super::printer::{Next, Printer};
 use super::topics::PatternTopics;
-use crate::stalls::{FailureWarning, check_object_store, unread};
+use crate::open_transactions::note_held_back;
+use crate::stalls::{FailureWarning, check_object_store, end_not_reached, unread};
 use std::time::Duration;
-use thalweg_cli_args::records::{ConsumeArgs, IsolationArg};
+use thalweg_cli_args::records::ConsumeArgs;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::output::check_reader;
@@ -43,6 +44,7 @@ impl Reader {
             (true, ..) => Start::Earliest,
             (_, Some(start), _) => start,
             (_, _, Some(time)) => Start::Timestamp(time.resolve(now())),
+            _ if args.until_end && args.tail.is_none() => Start::Earliest,
             _ => Start::Latest,
         };
         let mut pattern = args.member.pattern.as_deref().map(PatternTopics::new).transpose()?;
@@ -57,19 +59,23 @@ impl Reader {
             }
             None => args.topics.clone(),
         };
-        let config = ReaderConfig::default().isolation(args.isolation.into());
+        let isolation = args.isolation.into();
+        let config = ReaderConfig::default().isolation(isolation);
         let mut reader = client.reader(config).await.map_err(|error| refused(error, None))?;
         for topic in &topics {
             check_partitions(client, topic, &args.partitions).await?;
             assign(&mut reader, topic, &args.partitions, start).await?;
-            if let Some(count) = args.tail {
-                last_records::start_there(client, &mut reader, topic, count, args.isolation.into()).await?;
-            }
         }
-        let ends = match args.until_end {
-            true => Some(Ends::of(client, &mut reader, &topics, args.isolation.into()).await?),
+        let mut ends = match args.until_end {
+            true => Some(Ends::of(client, &mut reader, &topics, isolation, args.timeout_ms).await?),
             false => None,
         };
+        if let Some(count) = args.tail {
+            last_records::start_there(client, &mut reader, &topics, count, isolation, ends.as_ref()).await?;
+        }
+        if let Some(ends) = &mut ends {
+            ends.follow(&reader, &[]);
+        }
         Ok(Reader {
             client: client.clone(),
             reader,
@@ -99,9 +105,7 @@ impl Reader {
                     printer.flush()?;
                     match self.wait(idle, args).await? {
                         Some(chunk) => chunk,
-                        None if self.ends.is_some() || args.isolation == IsolationArg::ReadUncommitted => {
-                            return Ok(());
-                        }
+                        None if self.ends.is_some() => return Ok(()),
                         None => {
                             let partitions = self.partitions().await;
                             note_held_back(&self.client, partitions, args.isolation.into()).await;
@@ -123,7 +127,10 @@ impl Reader {
             let end = match &self.ends {
                 None => Offset(i64::MAX),
                 // Records after the end were written while the command ran.
-                Some(ends) => ends.end_of(&chunk.topic, chunk.partition).unwrap_or(Offset::ZERO),
+                Some(ends) => {
+                    let at = TopicPartition::new(chunk.topic.0.clone(), chunk.partition);
+                    ends.end_of(&at).unwrap_or(Offset::ZERO)
+                }
             };
             if printer.chunk_until(&chunk, &mut scratch, end, Duration::MAX)?.1 == Next::Stop {
                 return Ok(());
@@ -194,7 +201,8 @@ impl Reader {
             positions
                 .extend(self.reader.position(at.topic.as_str(), at.partition).map(|offset| (at, offset)));
         }
-        check_object_store(&self.client, positions).await
+        check_object_store(&self.client, positions).await?;
+        self.ends.as_ref().and_then(Ends::first_unread).map_or(Ok(()), |at| Err(end_not_reached(at)))
     }
 
     /// Starts to read topics that were created since the last check and match `--pattern`, from their

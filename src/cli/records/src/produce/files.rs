@@ -18,8 +18,12 @@ pub struct Chunk {
     pub end_of_file: bool,
 }
 
-/// Reads the files on a separate thread, because a read of standard input can block forever.
-pub fn read_chunks(files: &[PathBuf]) -> Result<mpsc::Receiver<Result<Chunk, CliError>>, CliError> {
+/// Reads the files on a separate thread, because a read of standard input can block forever. UTF-16 text is
+/// refused unless `allows_any_bytes`.
+pub fn read_chunks(
+    files: &[PathBuf],
+    allows_any_bytes: bool,
+) -> Result<mpsc::Receiver<Result<Chunk, CliError>>, CliError> {
     let stdin = vec![PathBuf::from("-")];
     let files = if files.is_empty() { stdin } else { files.to_vec() };
     // Report missing files before sending anything.
@@ -29,7 +33,7 @@ pub fn read_chunks(files: &[PathBuf]) -> Result<mpsc::Receiver<Result<Chunk, Cli
     let (sender, receiver) = mpsc::channel(CHUNK_QUEUE);
     let read = move || {
         for file in &files {
-            if let Err(error) = read_file(file, &sender) {
+            if let Err(error) = read_file(file, allows_any_bytes, &sender) {
                 // The receiver is dropped only when the command ends.
                 drop(sender.blocking_send(Err(error)));
                 return;
@@ -54,7 +58,7 @@ pub fn file_names(files: &[PathBuf]) -> std::vec::IntoIter<String> {
 }
 
 /// The encoding that `iconv` needs, if the first bytes of a file are UTF-16 text, as Windows programs save
-/// it. Such text is written unchanged, but few consumers expect it.
+/// it. Its lines would be cut in the middle of a character.
 fn utf16_encoding(bytes: &[u8]) -> Option<&'static str> {
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         // The byte order mark names the byte order. Only with this encoding does `iconv` remove the mark.
@@ -72,7 +76,11 @@ fn utf16_encoding(bytes: &[u8]) -> Option<&'static str> {
     }
 }
 
-fn read_file(path: &Path, sender: &mpsc::Sender<Result<Chunk, CliError>>) -> Result<(), CliError> {
+fn read_file(
+    path: &Path,
+    allows_any_bytes: bool,
+    sender: &mpsc::Sender<Result<Chunk, CliError>>,
+) -> Result<(), CliError> {
     let mut input: Box<dyn Read> =
         if is_stdin(path) { Box::new(io::stdin().lock()) } else { Box::new(open(path)?) };
     let mut is_first = true;
@@ -87,13 +95,13 @@ fn read_file(path: &Path, sender: &mpsc::Sender<Result<Chunk, CliError>>) -> Res
         };
         bytes.truncate(read);
         if std::mem::take(&mut is_first)
+            && !allows_any_bytes
             && let Some(encoding) = utf16_encoding(&bytes)
         {
             let name = file_names(&[path.to_owned()]).next().unwrap_or_default();
-            eprintln!(
-                "warning: {name} is UTF-16 text, and its bytes are written unchanged; to write UTF-8: iconv -f {encoding} -t UTF-8 FILE | \
-                 thalweg produce TOPIC"
-            );
+            return Err(CliError::failed(format_args!("{name} is UTF-16 text")).with_hint(format!(
+                "convert it: iconv -f {encoding} -t UTF-8 FILE | thalweg produce TOPIC; or keep its bytes with --input lines"
+            )));
         }
         if sender.blocking_send(Ok(Chunk { bytes, end_of_file: read == 0 })).is_err() || read == 0 {
             return Ok(());

@@ -13,7 +13,6 @@ use thalweg_cli_args::records::{InputFormat, ProduceArgs};
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Header, ProducerRecord, TopicMetadata, message_id};
 use thalweg_core::message_id::{numbered, requested};
-use thalweg_core::partitioner::partition_for_key;
 use thalweg_json::split::{BrokenArray, Layout, Piece};
 use thalweg_json::{Exported, is_export};
 use thalweg_proto::schema_calls::JsonText;
@@ -85,7 +84,7 @@ impl<'a> Input<'a> {
                 mpsc::channel(1).1,
                 Some(InputRecord { line: Vec::new(), exported: None, place: None, message_id: None }),
             ),
-            false => (read_chunks(&args.files)?, None),
+            false => (read_chunks(&args.files, args.input == Some(InputFormat::Lines))?, None),
         };
         let mut files = file_names(&args.files);
         let parser = LineParser::new(args, files.next().unwrap_or_default());
@@ -210,7 +209,7 @@ impl<'a> Input<'a> {
         let mark = line.len() - self.parser.without_mark(&line).len();
         line.drain(..mark);
         let is_encoded @ [_, is_json] = self.encoder.as_ref().map(Encoder::parts).unwrap_or_default();
-        let exported = match self.parser.format_of(&line) {
+        let exported = match self.parser.format_of(&line)? {
             // Ignore empty lines between lines of JSON.
             format if (is_json || format == InputFormat::Json) && line.trim_ascii().is_empty() => {
                 return Ok(None);
@@ -235,7 +234,23 @@ impl<'a> Input<'a> {
         if line.len() > self.parser.max_line_bytes() {
             return Err(self.parser.too_long());
         }
-        Ok(Some(InputRecord { line, exported, place: Some(self.parser.place.clone()), message_id: None }))
+        let record = InputRecord { line, exported, place: Some(self.parser.place.clone()), message_id: None };
+        self.refuse_ignored_partition(&record)?;
+        Ok(Some(record))
+    }
+
+    /// Fails if a line that is no export names a partition, and its record would not go there.
+    fn refuse_ignored_partition(&self, record: &InputRecord) -> Result<(), CliError> {
+        let named =
+            record.exported.as_ref().filter(|line| !line.has_position).and_then(|line| line.partition);
+        if named.is_none() || self.args.partition.is_some() || self.to_send(record, &[]).partition == named {
+            return Ok(());
+        }
+        let place = &self.parser.place;
+        let error = CliError::failed(format_args!(
+            "the partition in {place} has no effect: the record has a key, or the topic lacks that partition"
+        ));
+        Err(error.with_hint("remove the field, or add --keep-partitions"))
     }
 
     /// The record to send, with these [headers](InputRecord::headers).
@@ -260,14 +275,6 @@ impl<'a> Input<'a> {
             let (own, value) = split_key(&record.line, args.key_separator.as_deref());
             (to_send.key, to_send.value) = (own.or(key), Some(value));
         }
-        // Records without a key stay together, in the partition that an HTTP write with this id chooses too.
-        if let Some(id) = &args.message_id
-            && record.message_id.is_some()
-            && to_send.key.is_none()
-        {
-            let common = partition_for_key(id.as_bytes(), self.topic.partitions.len() as u32);
-            to_send.partition = to_send.partition.or(args.expect_offset.is_none().then_some(common.get()));
-        }
         to_send
     }
 }
@@ -276,6 +283,11 @@ impl InputRecord {
     /// Where the record was read.
     pub fn place(&self) -> Option<&LineLocation> {
         self.place.as_ref()
+    }
+
+    /// Whether the record has its message id from `--message-id`.
+    pub fn has_numbered_id(&self) -> bool {
+        self.message_id.is_some()
     }
 
     /// The headers of the record: its own, the `common` ones of `--header`, and its message id.
@@ -324,16 +336,16 @@ impl LineParser {
     }
 
     /// Returns the format of the next line.
-    fn format_of(&mut self, line: &[u8]) -> InputFormat {
-        *self.format.get_or_insert_with(|| {
-            if is_export(line) {
-                return InputFormat::Json;
-            }
-            if self.keeps_partitions {
-                eprintln!("warning: --keep-partitions has no effect: {} has plain lines", self.place.file);
-            }
-            InputFormat::Lines
-        })
+    fn format_of(&mut self, line: &[u8]) -> Result<InputFormat, CliError> {
+        let detect = || if is_export(line) { InputFormat::Json } else { InputFormat::Lines };
+        let format = *self.format.get_or_insert_with(detect);
+        if self.keeps_partitions && self.is_format_guessed && format == InputFormat::Lines {
+            let file = &self.place.file;
+            let error =
+                CliError::usage(format_args!("--keep-partitions has no effect: {file} has plain lines"));
+            return Err(error.with_hint("if each line is a record, add --input json"));
+        }
+        Ok(format)
     }
 
     /// Removes a byte-order mark from the beginning of a file with exported records or with keys. Some editors
@@ -379,7 +391,7 @@ impl LineParser {
 
     /// Parses a record. If the format is a guess, a line that would be a plain value at the start of a file is
     /// an error.
-    fn exported(&mut self, line: &[u8]) -> Result<Exported, CliError> {
+    fn exported(&self, line: &[u8]) -> Result<Exported, CliError> {
         let exported = thalweg_json::parse(line).map_err(|why| {
             CliError::failed(format_args!(
                 "{} is not a record as `thalweg consume -o json` prints it: {why}",
@@ -396,9 +408,11 @@ impl LineParser {
                 .with_hint("--input json reads each line as a record, and --input lines sends it as it is"));
         }
         if let Some(field) = exported.ignored_field {
-            self.warn_once(format_args!(
-                "loses its field \"{field}\"; --input lines sends each line as it is"
+            let error = CliError::failed(format_args!(
+                "{} has the field \"{field}\", which a record would lose",
+                self.place
             ));
+            return Err(error.with_hint("remove the field; or send each line as it is, with --input lines"));
         }
         Ok(exported)
     }
@@ -406,15 +420,11 @@ impl LineParser {
     /// Warns about an exported record in a file that was taken for plain lines.
     fn warn_if_exported(&mut self, line: &[u8]) {
         if self.is_format_guessed && !self.has_warned && line.starts_with(EXPORT_START) && is_export(line) {
-            self.warn_once(
-                "is an exported record, but is sent as a plain value like the first line; set --input",
+            self.has_warned = true;
+            eprintln!(
+                "warning: {} is an exported record, but is sent as a plain value like the first line; set --input",
+                self.place
             );
-        }
-    }
-
-    fn warn_once(&mut self, problem: impl fmt::Display) {
-        if !std::mem::replace(&mut self.has_warned, true) {
-            eprintln!("warning: {} {problem}", self.place);
         }
     }
 

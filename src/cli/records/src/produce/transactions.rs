@@ -38,8 +38,6 @@ pub(super) async fn run(
     input: &mut Input<'_>,
 ) -> Result<String, CliError> {
     let timeout = Duration::from_millis(sending.args.transaction_timeout_ms);
-    // A call that begins or ends a transaction may take as long as a record.
-    let config = ProducerConfig { max_block: config.delivery_timeout, ..config };
     let config =
         TransactionalProducerConfig::new(id).timeout(timeout).renew_after(RENEW_AFTER).producer(config);
     let producer = warn_without_leader(client, client.transactional_producer(config)).await;

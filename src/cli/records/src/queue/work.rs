@@ -10,6 +10,7 @@ mod progress;
 pub mod supervisor;
 mod variables;
 
+use crate::stalls::stopped;
 use command::JobCommand;
 use decoder::Decoder;
 use futures_util::FutureExt;
@@ -86,13 +87,15 @@ fn worker_config(args: &WorkArgs) -> WorkerConfig {
 
 /// Waits until the worker should take no more jobs.
 async fn until_done(args: &WorkArgs, progress: &Progress) -> Result<(), CliError> {
-    let idle = args.timeout_ms.map(|ms| progress.until_idle(Duration::from_millis(ms)));
+    let timeout = args.timeout_ms.map(Duration::from_millis);
+    let idle = timeout.map(|timeout| progress.until_timeout(timeout, args.until_end));
     tokio::select! {
-        result = stop_signal() => result,
+        result = stop_signal() => result.and_then(|()| stopped(args.until_end)),
         result = progress.until_end(), if args.until_end => result,
         // `until_end` prints the problems itself.
         () = progress.warn_of_problems(), if !args.until_end => Ok(()),
-        Some(()) = OptionFuture::from(idle) => progress.check_all_read().await,
+        Some(result) = OptionFuture::from(idle) => result,
+        error = progress.until_held_back(), if args.until_end && timeout.is_none() => Err(error),
         error = until_reader_is_gone(), if args.command.is_empty() => Err(error),
     }
 }

@@ -55,6 +55,7 @@ async fn measure(
                 offsets: vec![proto::OffsetToCommit {
                     topic: topic.name.clone(),
                     partition: (index % topic.partitions.max(1) as usize) as i32,
+                    leader_epoch: Some(0),
                     ..Default::default()
                 }],
                 ..Default::default()

@@ -1,6 +1,7 @@
 //! [`Progress`]: notices when a worker is idle or done, and tells the user why it gets no jobs.
 
-use crate::stalls::{CHECK_LIMIT, FailureWarning, check_object_store, unread};
+use crate::open_transactions::{DEFAULT_WAIT, HeldBack};
+use crate::stalls::{CHECK_LIMIT, FailureWarning, check_object_store, end_not_reached, unread};
 use parking_lot::Mutex;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
@@ -71,11 +72,52 @@ impl Progress {
     }
 
     /// Waits until no job has run for this long.
-    pub async fn until_idle(&self, time: Duration) {
+    async fn until_idle(&self, time: Duration) {
         let mut running = self.running.subscribe();
         while running.wait_for(|count| *count == 0).await.is_ok()
             && tokio::time::timeout(time, running.changed()).await.is_ok()
         {}
+    }
+
+    /// Waits until no job has run for `timeout`. With `until_end`, fails unless all work is done then.
+    pub async fn until_timeout(&self, timeout: Duration, until_end: bool) -> Result<(), CliError> {
+        self.until_idle(timeout).await;
+        self.check_all_read().await?;
+        if !until_end {
+            return Ok(());
+        }
+        let queue = self.describe().await.map_err(|error| queue_error(error, &self.config.group))?;
+        if let Some(held_back) = self.held_back(&queue).await {
+            return Err(held_back.into_error(timeout));
+        }
+        let unfinished = self.config.topics.iter().find(|topic| !is_done(&queue, topic));
+        unfinished.map_or(Ok(()), |topic| Err(end_not_reached(topic)))
+    }
+
+    /// Waits until the worker has been idle for [`DEFAULT_WAIT`], and an open transaction holds back jobs.
+    pub async fn until_held_back(&self) -> CliError {
+        loop {
+            self.until_idle(DEFAULT_WAIT).await;
+            if let Ok(queue) = self.describe().await
+                && let Some(held_back) = self.held_back(&queue).await
+            {
+                return held_back.into_error(DEFAULT_WAIT);
+            }
+        }
+    }
+
+    /// An open transaction that the queue has not read past. Partitions whose leader does not respond are left out.
+    async fn held_back(&self, queue: &DescribeQueueResponse) -> Option<HeldBack> {
+        for one in queue.partitions.iter().filter(|one| one.waiting > 0) {
+            let (Ok(topic), Some(end)) = (TopicName::new(&one.topic), one.log_end_offset) else { continue };
+            let at = TopicPartition::new(topic, PartitionId(one.partition));
+            if let Ok(Some(held_back)) = HeldBack::before(&self.client, &at, Offset(end)).await
+                && one.scanned_offset <= held_back.from.get()
+            {
+                return Some(held_back);
+            }
+        }
+        None
     }
 
     /// Waits until all records of the worker's topics are accepted or dead.
@@ -112,7 +154,7 @@ impl Progress {
 
     /// Fails if the worker is idle only because it cannot reach its queue, or because its records do not
     /// arrive from the object store.
-    pub async fn check_all_read(&self) -> Result<(), CliError> {
+    async fn check_all_read(&self) -> Result<(), CliError> {
         if let Some(error) = &*self.outage.lock() {
             return Err(unread(error));
         }
