@@ -30,16 +30,19 @@ x-telemetry: &telemetry
   OTEL_RESOURCE_ATTRIBUTES: deployment.environment.name=compose
   OTEL_METRIC_EXPORT_INTERVAL: 15000
 
+# The servers need neither certificates nor tokens, so publish their ports only on the loopback address.
 x-controller: &controller
   <<: *telemetry
+  THALWEG_TLS: "off"
   THALWEG_LISTEN: 0.0.0.0:9490
   THALWEG_METRICS_LISTEN: 0.0.0.0:9690
   THALWEG_VOTERS: 1@controller-1:9490,2@controller-2:9490,3@controller-3:9490
   THALWEG_DATA_DIR: /var/lib/thalweg
-  THALWEG_DEFAULT_REPLICATION_FACTOR: 3
 
 x-broker: &broker
   <<: *telemetry
+  THALWEG_TLS: "off"
+  THALWEG_ACCESS_CONTROL: "off"
   THALWEG_LISTEN: 0.0.0.0:9292
   THALWEG_METRICS_LISTEN: 0.0.0.0:9690
   THALWEG_INTERNAL_LISTEN: 0.0.0.0:9392
@@ -49,6 +52,7 @@ x-broker: &broker
 
 x-coordinator: &coordinator
   <<: *telemetry
+  THALWEG_TLS: "off"
   THALWEG_LISTEN: 0.0.0.0:9590
   THALWEG_METRICS_LISTEN: 0.0.0.0:9690
   THALWEG_CONTROLLERS: controller-1:9490,controller-2:9490,controller-3:9490

@@ -2,8 +2,8 @@ apiVersion: v2
 name: thalweg
 description: Kafka's partitioned and replicated log, with a gRPC API
 type: application
-version: 0.11.0
-appVersion: "0.11.0"
+version: 0.12.0
+appVersion: "0.12.0"
 kubeVersion: ">=1.30.0-0"
 keywords: [messaging, streaming, log, kafka, grpc]
 annotations:

@@ -384,7 +384,7 @@ tests:
           - exp_labels: {severity: warning, node: "1", kind: held_retention}
             exp_annotations:
               summary: Broker 1 keeps expired records for a queue that does not finish them
-              description: A queue is so far behind that retention will delete its jobs, or it does not read the topic. thalweg cluster health names it.
+              description: A queue is so far behind that retention will delete its jobs, it does not read the topic, or no coordinator answers. thalweg cluster health names the cause.
               runbook: docs/runbooks/queues.md
       - {eval_time: 30m, alertname: ThalwegRetentionHeld}
   - name: the memory for message ids is full for a moment

@@ -354,7 +354,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.node }} keeps expired records for a queue that does not finish them"
-          description: A queue is so far behind that retention will delete its jobs, or it does not read the topic. thalweg cluster health names it.
+          description: A queue is so far behind that retention will delete its jobs, it does not read the topic, or no coordinator answers. thalweg cluster health names the cause.
           runbook: docs/runbooks/queues.md
       # One partition can use only half of the limit.
       - alert: ThalwegMessageIdsNearLimit

@@ -123,7 +123,10 @@ imagePullSecrets:
 {{- end }}
 {{- end -}}
 
-{{/* The controllers' settings. The default replication factors follow the number of brokers. */}}
+{{/*
+The controllers' settings. The replication factors follow the planned number of brokers, so that a topic gets all its
+replicas even if it is created while the brokers start.
+*/}}
 {{- define "thalweg.controllerSettings" -}}
 {{- $replicas := min 3 (int .Values.broker.replicas) -}}
 {{- $defaults := dict "default-replication-factor" $replicas "offsets-topic-replication-factor" $replicas "transactions-topic-replication-factor" $replicas -}}

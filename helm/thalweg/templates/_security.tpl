@@ -90,6 +90,23 @@ quotes as false.
 {{- with $found -}}{{- first . -}}{{- end -}}
 {{- end -}}
 
+{{/*
+The lines of a server's settings file that turn TLS and access control off. A server does not start without a mode.
+Variables win over the file, so these lines never replace another mode. They stay with permissive, because a pod that the
+rolling update has not reached yet reads the new file when it restarts. Call with (dict "root" $ "kind" "broker").
+*/}}
+{{- define "thalweg.modesOff" -}}
+{{- $security := include "thalweg.security" .root | fromJson -}}
+{{- $parts := dict "tls" $security.tls -}}
+{{- if eq .kind "broker" }}{{ $_ := set $parts "access-control" $security.access }}{{ end -}}
+{{- range $setting, $part := $parts -}}
+{{- /* With auto and extraEnv, nobody has asked for off: the variables must name the mode. */ -}}
+{{- if and (ne $part.mode "required") (not (and $part.auto $part.extraEnv)) }}
+{{ $setting }} = "off"
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Annotations of the StatefulSets, from which the next upgrade learns how the servers run. */}}
 {{- define "thalweg.securityAnnotations" -}}
 {{- $security := include "thalweg.security" . | fromJson -}}
@@ -169,6 +186,9 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- end -}}
 {{- end -}}
 {{- $env = append $env (dict "name" "THALWEG_TOKEN_FILE" "value" "/etc/thalweg-admin/token") -}}
+{{- end -}}
+{{- if and (eq $security.tls.mode "off") (not $security.tls.extraEnv) (has .kind (list "broker" "test")) -}}
+{{- $env = append $env (dict "name" "THALWEG_ALLOW_PLAINTEXT_CREDENTIALS" "value" "true") -}}
 {{- end -}}
 {{- $own := list -}}
 {{- range .spec.extraEnv -}}{{- $own = append $own .name -}}{{- end -}}

@@ -39,8 +39,7 @@ new cluster would get only as many replicas as there are brokers at that moment.
 {{- if hasKey $mirror "schemas" }}{{ $args = append $args (print "--schemas=" $mirror.schemas) }}{{ end -}}
 {{- with $mirror.schemasTopic }}{{ $args = append $args (print "--schemas-topic=" .) }}{{ end -}}
 {{- if hasKey $mirror "acls" }}{{ $args = append $args (print "--acls=" $mirror.acls) }}{{ end -}}
-{{- /* A number from a values file is a float, which would be printed with an exponent. */ -}}
-{{- with $mirror.throttle }}{{ $args = append $args (print "--throttle=" (ternary . (int64 .) (kindIs "string" .))) }}{{ end -}}
+{{- with $mirror.throttle }}{{ $args = append $args (print "--throttle=" .) }}{{ end -}}
 {{- range $key, $value := $mirror.topicConfig }}{{ $args = append $args (printf "--topic-config=%s=%s" $key $value) }}{{ end -}}
 {{- if ($mirror.tls | default dict).enabled }}{{ $args = append $args "--source-tls" }}{{ end -}}
 {{- with $mirror.sasl }}{{ $args = append $args (print "--source-user=" .user) }}{{ end -}}

@@ -1,4 +1,4 @@
-# One mirror with every value, and one with few. Helm reads the second throttle as a float.
+# One mirror with every value, and one with few.
 broker: {replicas: 5}
 networkPolicy: {egress: {restricted: true}}
 mirrors:
@@ -24,6 +24,6 @@ mirrors:
     from: ["primary-thalweg.east.svc.cluster.local:9092"]
     tls: {enabled: true}
     sasl: {user: standby, passwordSecret: primary-login}
-    throttle: 100000000
+    throttle: 100MB
     egress:
       - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: east}}}]

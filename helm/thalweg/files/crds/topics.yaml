@@ -83,8 +83,14 @@ spec:
                   default: false
                   description: "Only tell in status.pendingChanges what would be done."
                   type: boolean
+                forcePartitions:
+                  description: "Consent to adding partitions although that moves keys to other partitions, and breaks what the reason ForceRequired names. It counts only while it equals partitions, so it does not cover a later change."
+                  format: int32
+                  maximum: 10000
+                  minimum: 1
+                  type: integer
                 partitions:
-                  description: "How many partitions. More can be asked for later, and move keys to other partitions; fewer cannot. Default: the cluster's, and then whatever the topic has."
+                  description: "How many partitions. More can be asked for later; fewer cannot. Default: the cluster's, and then whatever the topic has."
                   format: int32
                   maximum: 10000
                   minimum: 1

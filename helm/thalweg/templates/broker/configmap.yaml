@@ -20,9 +20,11 @@ data:
     kafka-external-listen = "{{ include "thalweg.any" $ }}:{{ $kafka.externalPort }}"
     kafka-external-advertise = "{{ include "thalweg.kafkaOutside" (dict "root" $ "pod" $pod) }}"
     {{- end }}
+    {{- include "thalweg.modesOff" (dict "root" $ "kind" "broker") | nindent 4 }}
     {{- include "thalweg.toml" $.Values.broker.settings | nindent 4 }}
   {{- end }}
   {{- else }}
   broker.toml: |
+    {{- include "thalweg.modesOff" (dict "root" $ "kind" "broker") | nindent 4 }}
     {{- include "thalweg.toml" .Values.broker.settings | nindent 4 }}
   {{- end }}

@@ -18,5 +18,6 @@ data:
     {{- if or $id (gt $pod (include "thalweg.founders" $ | int)) }}
     join = true
     {{- end }}
+    {{- include "thalweg.modesOff" (dict "root" $ "kind" "controller") | nindent 4 }}
     {{- include "thalweg.toml" (include "thalweg.controllerSettings" $ | fromJson) | nindent 4 }}
   {{- end }}

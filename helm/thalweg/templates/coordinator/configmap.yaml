@@ -9,4 +9,5 @@ metadata:
 data:
   coordinator.toml: |
     controllers = "{{ include "thalweg.controllers" . }}"
+    {{- include "thalweg.modesOff" (dict "root" $ "kind" "coordinator") | nindent 4 }}
     {{- include "thalweg.toml" .Values.coordinator.settings | nindent 4 }}

@@ -1,0 +1,2 @@
+# says: deleted-topic-retention
+controller: {settings: {deleted-topic-retention: 86400}}
