@@ -304,8 +304,8 @@ fn people_log_in_with_a_password() {
     by_alice(&[&change[..], &["--password-file", &password("another horse")]].concat()).ok();
     log_in("third horse").ok();
     secured.user("alice");
-    let deleted = secured.admin(&["user", "delete", "alice"]);
-    assert!(deleted.stderr.contains("still has 1 token"), "{}", deleted.stderr);
+    secured.admin(&["user", "delete", "alice"]);
+    secured.by("alice", &["topic", "list"]).run().refused(&["UNAUTHENTICATED"]);
     assert_eq!(by_alice(&["topic", "list"]).code, 1);
     assert_eq!(log_in("third horse").code, 1);
 }

@@ -18,7 +18,7 @@ use thalweg_cli_args::records::start_flags;
 use thalweg_cli_common::CommandFuture;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_parser::settings::{self, ParseError};
-use thalweg_cli_parser::{Cli, Command, bare_numbers, completions, ignored_flags, with_tip};
+use thalweg_cli_parser::{Cli, Command, completions, with_tip};
 use thalweg_cli_records as records;
 use thalweg_runtime::Telemetry;
 use thalweg_runtime::telemetry::ServiceInfo;
@@ -35,16 +35,13 @@ pub fn main() -> ExitCode {
     let matches = match settings::parse(std::env::args_os()) {
         Ok(matches) => matches,
         Err(ParseError::Usage(error)) => with_tip(error).exit(),
-        Err(ParseError::File(error)) => return error.report(),
+        Err(ParseError::Settings(error)) => return error.report(),
     };
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let (Command::Consume(args), Some(("consume", matches))) = (&mut cli.command, matches.subcommand())
         && let Err(error) = args.resolve_start(&start_flags(matches))
     {
         return error.report();
-    }
-    for warning in [ignored_flags::warnings(&matches), bare_numbers::warnings(&matches)].concat() {
-        eprintln!("warning: {warning}");
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -1,9 +1,11 @@
-//! Parses durations and sizes, for flags and topic settings. Each parser can be the `value_parser` of a
+//! Parses durations, times and sizes, for flags and topic settings. Each parser can be the `value_parser` of a
 //! command-line flag.
 
 mod duration;
+mod epoch;
 
-pub use duration::{bare_number_warning, parse_duration, whole_millis};
+pub use duration::{parse_duration, whole_millis};
+pub use epoch::{check_epoch_millis, parse_epoch_millis};
 
 /// Why a value with a unit is not valid, and how to write it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,9 +18,17 @@ pub enum UnitError {
         /// The reason.
         reason: &'static str,
     },
+    /// The text is not a time in milliseconds since 1970.
+    #[error("`{text}` is not a time in milliseconds since 1970: {reason}")]
+    Time {
+        /// The text.
+        text: String,
+        /// The reason.
+        reason: &'static str,
+    },
     /// The text is not a size.
     #[error(
-        "`{text}` is not a size: {reason}; write a whole number with a unit: 512, 64KiB, 1MiB, 2GiB, or 10MB for powers of ten"
+        "`{text}` is not a size: {reason}; write a whole number with a unit: 512B, 64KiB, 1MiB, 2GiB, or 10MB for powers of ten"
     )]
     Bytes {
         /// The text.
@@ -48,6 +58,16 @@ pub fn parse_bytes(text: &str) -> Result<u64, UnitError> {
     number.checked_mul(each).ok_or_else(|| fail("the number is too large"))
 }
 
+/// Like [`parse_bytes`], for a flag whose name does not say that it counts bytes. Only `0` may lack the unit.
+pub fn parse_size(text: &str) -> Result<u64, UnitError> {
+    match parse_bytes(text)? {
+        1.. if text.trim_end().ends_with(|last: char| last.is_ascii_digit()) => {
+            Err(UnitError::Bytes { text: text.to_owned(), reason: "the unit is missing" })
+        }
+        bytes => Ok(bytes),
+    }
+}
+
 /// Splits `12 MB` into 12 and `MB`.
 fn split_number(text: &str) -> Result<(u64, &str), &'static str> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -65,6 +85,12 @@ fn split_number(text: &str) -> Result<(u64, &str), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_zero_may_lack_the_unit_where_the_name_has_none() {
+        assert_eq!(["0", "20B", "2 KiB"].map(parse_size), [Ok(0), Ok(20), Ok(2_048)]);
+        assert!(parse_size("20").unwrap_err().to_string().contains("the unit is missing"));
+    }
 
     #[test]
     fn sizes() {

@@ -35,7 +35,7 @@ fn health(cluster: &Cluster, more: &[&str]) -> (String, Value) {
 #[test]
 fn an_open_broker_warns_in_its_log_and_in_cluster_health() {
     for (host, warns) in [("0.0.0.0", true), ("127.0.0.1", false)] {
-        let mut cluster = start(host, &[]);
+        let mut cluster = start(host, &["--tls", "off", "--access-control", "off"]);
         let (text, json) = health(&cluster, &[]);
         cluster.broker(1).stop();
         let log = cluster.broker(1).log();
@@ -53,7 +53,8 @@ fn only_who_may_describe_the_cluster_sees_its_warnings() {
     let tokens = tempfile::tempdir().unwrap();
     let [admin, plain] = ["admin", "plain"].map(|name| tokens.path().join(name).to_str().unwrap().to_owned());
     std::fs::write(&admin, ADMIN_TOKEN).unwrap();
-    let cluster = start("0.0.0.0", &["--access-control", "required", "--admin-token-file", &admin]);
+    let cluster =
+        start("0.0.0.0", &["--tls", "off", "--access-control", "required", "--admin-token-file", &admin]);
     let (text, _) = health(&cluster, &["--token-file", &admin]);
     assert!(text.contains(NO_TLS) && !text.contains(NO_ACCESS_CONTROL), "{text}");
     let token = cluster.cli(&["token", "create", "plain", "--token-file", &admin]).run().ok();
@@ -68,7 +69,7 @@ fn a_broker_with_permissive_tls_warns_that_its_ports_accept_everyone() {
     let [ca, cert, key] = ["ca.crt", "localhost.crt", "localhost.key"].map(|name| certificates.path(name));
     let flags =
         ["--tls", "permissive", "--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key];
-    let (text, _) = health(&start("0.0.0.0", &flags), &[]);
+    let (text, _) = health(&start("0.0.0.0", &[&flags[..], &["--access-control", "off"]].concat()), &[]);
     assert!(text.contains("TLS is permissive") && !text.contains(NO_TLS), "{text}");
 }
 

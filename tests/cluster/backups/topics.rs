@@ -15,7 +15,9 @@ fn dev_restores_a_topic_beside_the_original_without_any_setup() {
     assert!(dev.ok("backup verify").contains("all its records are intact"));
     dev.command("backup restore t").run().refused(&["overwrites nothing", "--as"]);
     dev.command("backup restore").run().refused(&["needs an empty cluster"]);
-    dev.command("backup restore t --as x --time 1").run().refused(&["no restore point up to that time"]);
+    dev.command("backup restore t --as x --time 2001-01-01")
+        .run()
+        .refused(&["no restore point up to that time"]);
 
     let restore = format!("backup restore t --as before --time {time}");
     assert!(dev.ok(&format!("{restore} --dry-run")).contains("before (was t)"));

@@ -14,7 +14,7 @@ fn written() -> (Dev, PathBuf) {
     dev.cli(&["topic", "create", "t", "--config", "segment.bytes=1048576"]).run().ok();
     let line = "z".repeat(300);
     let lines: String = (0..10_000).map(|n| format!("line{n}:{line}\n")).collect();
-    let produce = ["produce", "t", "--key-separator", ":", "--batch-size", "16384", "--header", "h=v"];
+    let produce = ["produce", "t", "--key-separator", ":", "--batch-size", "16KiB", "--header", "h=v"];
     dev.cli(&produce).input(lines).run().ok();
     dev.stop();
     let folder = partition_dir(dev.data_dir(), "t", 0);

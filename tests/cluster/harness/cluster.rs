@@ -126,7 +126,7 @@ impl Cluster {
     pub fn start_in(setup: Setup, hosts: Box<dyn HostLayout>) -> Cluster {
         remember_reasons();
         let home = tempfile::tempdir().unwrap();
-        let (_, host) = hosts.rest();
+        let (namespace, host) = hosts.rest();
         let ports = free_ports(usize::try_from(setup.controllers).unwrap());
         let voters = (1..).zip(ports).map(|(id, port): (u64, u16)| format!("{id}@{host}:{port}")).collect();
         let log_level = std::env::var("THALWEG_TEST_LOG_LEVEL").unwrap_or("info".to_owned());
@@ -135,7 +135,14 @@ impl Cluster {
             flags.extend(["--log-level".to_owned(), log_level.clone()]);
             flags
         };
-        let variables = [all_tiered::variables(home.path()), setup.variables].concat();
+        let mut variables = all_tiered::variables(home.path());
+        if namespace.is_some() {
+            // The addresses are not loopback, but only this test's namespaces can reach them.
+            variables.extend(
+                ["THALWEG_TLS", "THALWEG_ACCESS_CONTROL"].map(|name| (name.to_owned(), "off".to_owned())),
+            );
+        }
+        variables.extend(setup.variables);
         let mut cluster = Cluster {
             controllers: Vec::new(),
             brokers: Vec::new(),

@@ -89,7 +89,7 @@ impl ContinuousProducer {
                 "--linger-ms",
                 "1",
                 "--batch-size",
-                "8192",
+                "8KiB",
                 "--bootstrap",
                 bootstrap,
             ],

@@ -219,7 +219,7 @@ fn a_key_keeps_its_order_when_the_dead_letter_topic_grows(dev: &Dev) {
     case.run("queue configure @ --dead-letter-topic @-failed --order-by-key");
     case.cli("produce @ --partition 3 --key k").input("first\n").run().ok();
     case.reject_all();
-    case.run("topic alter @-failed --partitions 3");
+    case.run("topic alter @-failed --partitions 3 --force");
     case.cli("produce @ --partition 3 --key k").input("second\n").run().ok();
     case.reject_all();
     case.run(REDRIVE);

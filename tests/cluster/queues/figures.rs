@@ -41,8 +41,4 @@ async fn a_queue_has_a_backlog_before_its_first_worker_and_while_its_jobs_run() 
     assert_eq!(web.call(&next, &[], "").await.json()["queues"][0]["queue"], "recent");
 
     assert_eq!(web.call("PATCH /queues/typo", &[], r#"{"share.paused": true}"#).await.status, 404);
-    let warning = dev.cli(&["topic", "alter", "t", "--config", "retention.queues=q,typo"]).run().ok().stderr;
-    assert!(warning.starts_with("warning: there is no queue typo;"), "{warning}");
-    let warning = dev.cli(&["topic", "alter", "t", "--partitions", "2"]).run().ok().stderr;
-    assert!(warning.contains("break the order by key of these queues: recent."), "{warning}");
 }

@@ -10,7 +10,7 @@ use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
-use thalweg_client::{ClientError, proto};
+use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::Timestamp;
 use thalweg_core::access::{AccessRule, PatternType};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
@@ -131,15 +131,21 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
             if literal {
                 args.make_literal();
             }
-            let removed = admin.remove_access_rules(&args.rules()).await.map_err(failed)?;
-            if removed.is_empty() {
-                let hint = match args.resources.iter().any(|one| one.pattern == PatternType::Prefixed) {
-                    true => "list the rules: thalweg acl list. If the * is a part of the name, add --literal",
-                    false => "list the rules: thalweg acl list",
-                };
-                return Err(CliError::failed("there is no such rule").with_hint(hint));
+            let rules = args.rules();
+            let removed = admin.remove_access_rules(&rules).await.map_err(failed)?;
+            if !removed.is_empty() {
+                print_rules(global, &removed)?;
             }
-            print_rules(global, &removed)
+            let missing = Vec::from_iter(rules.iter().filter(|rule| !removed.contains(rule)).map(describe));
+            if missing.is_empty() {
+                return Ok(());
+            }
+            let hint = match args.resources.iter().any(|one| one.pattern == PatternType::Prefixed) {
+                true => "list the rules: thalweg acl list. If the * is a part of the name, add --literal",
+                false => "list the rules: thalweg acl list",
+            };
+            Err(CliError::failed(format_args!("there is no such rule: {}", missing.join("; ")))
+                .with_hint(hint))
         }
         AclCommand::List { principal, resource } => {
             let request = proto::ListAccessRulesRequest {
@@ -231,12 +237,7 @@ pub async fn role(global: &Global, args: RoleArgs) -> Result<(), CliError> {
             admin.alter_roles(&members(&args), &[]).await.map_err(failed)?;
             args.principals.iter().try_for_each(|who| say(global, &format!("{who} has role {}", args.role)))
         }
-        RoleCommand::Revoke(args) => {
-            admin.alter_roles(&[], &members(&args)).await.map_err(failed)?;
-            args.principals
-                .iter()
-                .try_for_each(|who| say(global, &format!("{who} no longer has role {}", args.role)))
-        }
+        RoleCommand::Revoke(args) => revoke(global, &admin, &members(&args)).await,
         RoleCommand::List { role } => {
             let role = role.unwrap_or_default();
             let request = proto::ListRolesRequest { role, principal: String::new() };
@@ -256,6 +257,26 @@ pub async fn role(global: &Global, args: RoleArgs) -> Result<(), CliError> {
     }
 }
 
+/// Takes a role away. Fails if a principal did not have it, because a misspelt name leaves the rights in place.
+async fn revoke(global: &Global, admin: &Admin, members: &[proto::RoleMember]) -> Result<(), CliError> {
+    let role = members.first().map(|member| member.role.clone()).unwrap_or_default();
+    let request = proto::ListRolesRequest { role: role.clone(), principal: String::new() };
+    let before = admin.list_roles(request).await.map_err(failed)?;
+    admin.alter_roles(&[], members).await.map_err(failed)?;
+    let mut missing = Vec::new();
+    for member in members {
+        match before.contains(member) {
+            true => say(global, &format!("{} no longer has role {role}", member.principal))?,
+            false => missing.push(member.principal.as_str()),
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let error = CliError::failed(format_args!("{} did not have role {role}", missing.join(", ")));
+    Err(error.with_hint("see who has which role: thalweg role list"))
+}
+
 /// Runs `thalweg quota`.
 pub async fn quota(global: &Global, args: QuotaArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
@@ -265,12 +286,15 @@ pub async fn quota(global: &Global, args: QuotaArgs) -> Result<(), CliError> {
                 let message = "set at least one of --bytes-in, --bytes-out, --calls and --connections";
                 return Err(CliError::usage(message));
             }
+            let quotas = admin.list_quotas().await.map_err(failed)?;
+            let before =
+                quotas.into_iter().find(|quota| quota.principal == principal.as_str()).unwrap_or_default();
             let quota = proto::Quota {
                 principal: principal.to_string(),
-                bytes_in_per_second: bytes_in.unwrap_or(0),
-                bytes_out_per_second: bytes_out.unwrap_or(0),
-                calls_per_second: calls.unwrap_or(0),
-                connections: connections.unwrap_or(0),
+                bytes_in_per_second: bytes_in.unwrap_or(before.bytes_in_per_second),
+                bytes_out_per_second: bytes_out.unwrap_or(before.bytes_out_per_second),
+                calls_per_second: calls.unwrap_or(before.calls_per_second),
+                connections: connections.unwrap_or(before.connections),
             };
             admin.set_quota(quota).await.map_err(failed)?;
             say(global, &format!("set the quota of {principal}"))

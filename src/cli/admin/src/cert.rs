@@ -14,13 +14,11 @@ use thalweg_cli_args::{CertCommand, CertTarget};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
-use thalweg_tls::Tls;
 use thalweg_tls::tokio_rustls::rustls::RootCertStore;
 use thalweg_tls::tokio_rustls::rustls::pki_types::pem::PemObject;
 use thalweg_tls::tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use thalweg_tls::{OWN_CA_NAME, Tls};
 
-/// The name of every CA that this command creates. The certificates that the CA signs contain it.
-const CA_NAME: &str = "Thalweg CA";
 /// Names of every server's certificate, for health checks on the same machine and for `thalweg dev`.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// Certificates are valid from this time before their creation, because the clocks of machines differ.
@@ -74,7 +72,7 @@ fn ca(days: u32) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    named(params, CA_NAME, days)
+    named(params, OWN_CA_NAME, days)
 }
 
 fn named(mut params: CertificateParams, name: &str, days: u32) -> CertificateParams {

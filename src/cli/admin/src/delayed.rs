@@ -46,9 +46,9 @@ pub async fn run(global: &Global, args: DelayedArgs) -> Result<(), CliError> {
                     print_json(&json!({"cancelled": cancelled, "too_late": too_late}))
                 }
                 (_, 0, 0) => print_line("cancelled: 0; no such record waits"),
-                (_, _, 0) => print_line(&format!("cancelled: {cancelled}")),
-                _ => print_line(&format!("cancelled: {cancelled}; already being delivered: {too_late}")),
-            }
+                _ => print_line(&format!("cancelled: {cancelled}")),
+            }?;
+            check_in_time(too_late, "cancelled")
         }
     }
 }
@@ -67,8 +67,18 @@ async fn reschedule(global: &Global, admin: &Admin, args: RescheduleArgs) -> Res
             print_json(&json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms}))
         }
         (_, 0, 0) => print_line("rescheduled: 0; no such record waits"),
-        (_, _, 0) => print_line(&moved),
-        _ => print_line(&format!("{moved}; already being delivered: {too_late}")),
+        _ => print_line(&moved),
+    }?;
+    check_in_time(too_late, "rescheduled")
+}
+
+/// Fails if the change came too late for some records.
+fn check_in_time(too_late: u64, done: &str) -> Result<(), CliError> {
+    match too_late {
+        0 => Ok(()),
+        _ => Err(CliError::failed(format_args!(
+            "not {done}, because they are already being delivered: {too_late}"
+        ))),
     }
 }
 

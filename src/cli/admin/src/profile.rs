@@ -67,5 +67,8 @@ fn values(global: &Global) -> Result<BTreeMap<&'static str, String>, CliError> {
             path.to_str().ok_or_else(|| CliError::usage(format_args!("--{flag}: the path is not UTF-8")))?;
         values.insert(flag, text.to_owned());
     }
+    if global.allow_plaintext_credentials {
+        values.insert("allow-plaintext-credentials", true.to_string());
+    }
     Ok(values)
 }

@@ -34,8 +34,8 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
         }
         SchemaCommand::Compare { subject, old, new } => compare::run(&admin, subject, old, new).await?,
         SchemaCommand::Export(args) if args.place == "-" => return transfer::print(&admin).await,
-        SchemaCommand::Export(args) => transfer::export(&admin, &args).await?,
-        SchemaCommand::Import(args) => transfer::import(&admin, &args).await?,
+        SchemaCommand::Export(args) => transfer::export(global, &admin, &args).await?,
+        SchemaCommand::Import(args) => transfer::import(global, &admin, &args).await?,
         SchemaCommand::Configure(args) => configure(&admin, args).await?,
         SchemaCommand::Usage => usage::run(&admin).await?,
     };

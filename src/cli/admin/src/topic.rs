@@ -3,7 +3,6 @@
 mod deleted;
 mod durability;
 mod moves;
-mod queues;
 mod trim;
 mod usage;
 
@@ -22,7 +21,6 @@ use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, NewTopic, PartitionOffsets, proto};
 use thalweg_core::access::{Operation, Resource, ResourceType};
 use thalweg_core::config::{expand_unit, with_unit};
-use thalweg_core::partitioner::NEW_PARTITIONS_WARNING;
 use thalweg_core::{ErrorCode, PartitionId};
 use tokio::time::timeout;
 
@@ -80,28 +78,26 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             [name] => configs(global, &admin, name).await,
             _ => Err(CliError::usage("--all-configs describes one topic at a time")),
         },
-        TopicCommand::Alter { name, configs, delete_configs, partitions } => {
+        TopicCommand::Alter { name, configs, delete_configs, partitions, force } => {
             if configs.is_empty() && delete_configs.is_empty() && partitions.is_none() {
                 return Err(CliError::usage(
                     "nothing to change: set --config, --delete-config or --partitions",
                 ));
             }
             let refuse = |error| refused(error, Some(&name));
-            if partitions.is_some() {
-                queues::warn_before_new_partitions(&admin, &name).await?;
-            }
             let mut stored = BTreeMap::new();
-            if !configs.is_empty() || !delete_configs.is_empty() {
+            let changes_settings = !configs.is_empty() || !delete_configs.is_empty();
+            if changes_settings {
                 if partitions.is_some() {
                     permissions::require(&admin, Operation::Alter, Resource::topic(&name)).await?;
                 }
                 let altered = admin.alter_configs(&name, plain_numbers(&configs), delete_configs);
                 stored = change(&admin, altered, refuse).await?;
-                queues::warn_of_unknown_queues(&admin, &configs).await;
             }
             if let Some(total) = partitions {
-                stored = change(&admin, admin.create_partitions(&name, total), refuse).await?.configs;
-                eprintln!("note: {NEW_PARTITIONS_WARNING}");
+                let detail = if changes_settings { "; only the settings were changed" } else { "" };
+                let added = add_partitions(&admin, &name, total, force).await;
+                stored = added.map_err(|error| error.with_detail(detail))?.configs;
             }
             match global.output {
                 OutputFormat::Text => {
@@ -193,6 +189,30 @@ async fn create(
     };
     let value = existing.first().map_or_else(|| json!({"name": name}), topic_json);
     Ok((value, format!("topic {name} exists already")))
+}
+
+/// Adds partitions, and prints what that breaks. Without `force`, the server refuses to break anything.
+async fn add_partitions(
+    admin: &Admin,
+    name: &str,
+    total: i32,
+    force: bool,
+) -> Result<proto::Topic, CliError> {
+    let request = proto::CreatePartitionsRequest {
+        topic: name.to_owned(),
+        total_partitions: total,
+        force,
+        ..Default::default()
+    };
+    let refuse = |error: ClientError| match error.code() {
+        Some(ErrorCode::ForceRequired) => CliError::failed(error).with_hint(
+            "add --force to accept this, or copy the records to a larger topic: thalweg topic copy",
+        ),
+        _ => refused(error, Some(name)),
+    };
+    let response = change(admin, admin.create_partitions_with(request), refuse).await?;
+    response.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(response.topic.unwrap_or_default())
 }
 
 /// Whether the caller may describe a topic. Neither `create` nor `alter-configs` implies that.

@@ -13,7 +13,7 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::stop_signal;
 use thalweg_cli_common::time::now;
-use thalweg_client::{Client, ClientError, Token, proto};
+use thalweg_client::{Admin, Client, ClientError, Token, proto};
 use thalweg_core::access::Principal;
 use thalweg_core::{ErrorCode, Timestamp};
 
@@ -55,16 +55,15 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
                 permissions::require_for_users(&admin, users.iter().map(ToString::to_string).collect())
                     .await?;
             }
+            let known = admin.list_users().await.map_err(failed)?;
             for user in &users {
+                // The tokens go first, so that the command can be repeated after a failure. A name without a password is
+                // refused, and keeps its tokens.
+                if known.iter().any(|known| known.principal == user.as_str()) {
+                    delete_tokens(global, &admin, user).await?;
+                }
                 admin.delete_user(user.as_str()).await.map_err(failed)?;
                 say(global, &format!("deleted {user}"))?;
-                let left = admin.list_tokens(Some(user.as_str())).await.map_err(failed)?.len();
-                if left > 0 {
-                    let tokens = if left == 1 { "token" } else { "tokens" };
-                    eprintln!(
-                        "warning: {user} still has {left} {tokens}; see them: thalweg token list {user}"
-                    );
-                }
             }
             Ok(())
         }
@@ -91,6 +90,16 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
             }
         }
     }
+}
+
+/// Deletes a user's tokens, except the logins, which end with the password.
+async fn delete_tokens(global: &Global, admin: &Admin, user: &Principal) -> Result<(), CliError> {
+    let tokens = admin.list_tokens(Some(user.as_str())).await.map_err(failed)?;
+    for token in tokens.iter().filter(|token| !token.is_login) {
+        admin.delete_token(&token.id).await.map_err(failed)?;
+        say(global, &format!("deleted token {} of {user}", token.id))?;
+    }
+    Ok(())
 }
 
 fn user_json(user: &proto::UserDescription) -> Value {

@@ -207,8 +207,8 @@ pub enum QuotaCommand {
   thalweg quota set billing --bytes-in 10MiB --bytes-out 50MiB
   thalweg quota set '*' --calls 1000                 each principal without a quota of its own
 
-Limits that are not named are removed. The streams of a caller at its limit are slowed down. Other calls can
-be refused with THROTTLED, and clients retry them.")]
+Limits that are not named stay, and 0 removes a limit. The streams of a caller at its limit are slowed down.
+Other calls can be refused with THROTTLED, and clients retry them.")]
     Set {
         /// Whom to limit
         #[arg(value_name = "PRINCIPAL", value_parser = principal)]

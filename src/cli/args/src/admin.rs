@@ -31,7 +31,7 @@ pub enum ClusterCommand {
     },
     /// Add a running controller to the voters. It must have been started with --join
     #[command(after_help = "Example:
-  thalweg controller --node-id 4 --listen 10.0.0.4:9490 --data-dir DIR --join --voters 1@10.0.0.1:9490
+  thalweg controller --config controller.toml --node-id 4 --listen 10.0.0.4:9490 --join
   thalweg cluster add-voter 4@10.0.0.4:9490
 
 If a controller has lost its disk, remove it with `remove-voter` and add it again under a new id.")]

@@ -1,7 +1,7 @@
 //! The arguments of `thalweg bench`.
 
 use super::records::{IsolationArg, acks, compression};
-use crate::values::{millis, seconds, size};
+use crate::values::{bytes, millis, seconds, size};
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -88,7 +88,7 @@ pub struct Common {
     #[arg(long = "config", env = "THALWEG_CONFIG", value_name = "K=V")]
     pub configs: Vec<String>,
     /// Size of a record's value, in bytes
-    #[arg(long, env = "THALWEG_RECORD_SIZE", value_name = "B", default_value_t = 1024, value_parser = size)]
+    #[arg(long, env = "THALWEG_RECORD_SIZE", value_name = "B", default_value_t = 1024, value_parser = bytes)]
     pub record_size: usize,
     /// Duration in seconds [default: 10, unless --records is set]
     #[arg(long, env = "THALWEG_SECONDS", value_name = "S", value_parser = seconds, conflicts_with = "records")]
@@ -114,8 +114,8 @@ pub struct ProduceBench {
     /// Maximum number of records per second [default: no limit]
     #[arg(long, env = "THALWEG_RATE", value_name = "R")]
     pub rate: Option<f64>,
-    /// Maximum size of a batch, in bytes
-    #[arg(long, env = "THALWEG_BATCH_SIZE", value_name = "BYTES", default_value_t = 262_144, value_parser = size)]
+    /// Maximum size of a batch
+    #[arg(long, env = "THALWEG_BATCH_SIZE", value_name = "SIZE", default_value = "256KiB", value_parser = size)]
     pub batch_size: usize,
     /// Milliseconds to wait for more records before a batch is sent
     #[arg(long, env = "THALWEG_LINGER_MS", value_name = "MS", default_value_t = 0, value_parser = millis)]
@@ -123,9 +123,9 @@ pub struct ProduceBench {
     /// Maximum number of unacknowledged batches per partition
     #[arg(long, env = "THALWEG_IN_FLIGHT", value_name = "N", default_value_t = 5)]
     pub in_flight: usize,
-    /// Maximum size of the unsent records of a producer, in bytes. A few megabytes fit into the processor's
+    /// Maximum size of the unsent records of a producer. A few megabytes fit into the processor's
     /// caches
-    #[arg(long, env = "THALWEG_BUFFER_MEMORY", value_name = "BYTES", default_value_t = 33_554_432, value_parser = size)]
+    #[arg(long, env = "THALWEG_BUFFER_MEMORY", value_name = "SIZE", default_value = "32MiB", value_parser = size)]
     pub buffer_memory: usize,
     /// Number of producers, each with its own connection
     #[arg(long, env = "THALWEG_PRODUCERS", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
@@ -341,7 +341,7 @@ pub struct ScaleBench {
     pub seconds: f64,
     /// Size of the topic that is read beside the producer. Deletion and compaction use less. 0: skip these
     /// three
-    #[arg(long, env = "THALWEG_DATA", value_name = "BYTES", default_value = "5GB", value_parser = size)]
+    #[arg(long, env = "THALWEG_DATA", value_name = "SIZE", default_value = "5GB", value_parser = size)]
     pub data: usize,
     /// Keep the topics
     #[arg(long, env = "THALWEG_KEEP", value_parser = FalseyValueParser::new())]

@@ -1,9 +1,11 @@
 //! Arguments of `thalweg mirror`.
 
-use crate::values::{key_value, millis, size};
+use crate::values::{key_value, size};
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
+use std::time::Duration;
+use thalweg_core::units::parse_duration;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -154,8 +156,8 @@ pub struct PromoteArgs {
     #[arg(long, env = "THALWEG_DRY_RUN", value_parser = FalseyValueParser::new())]
     pub dry_run: bool,
     /// How long to wait for the copy and for open transactions
-    #[arg(long, env = "THALWEG_PROMOTE_WAIT", value_name = "TIME", default_value = "5m", value_parser = millis)]
-    pub wait: u64,
+    #[arg(long, env = "THALWEG_PROMOTE_WAIT", value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub wait: Duration,
 }
 
 #[derive(Debug, Args)]

@@ -1,7 +1,7 @@
 //! Arguments of the `queue` command.
 
 use super::{ResetArgs, TopicChoice};
-use crate::values::{key_value, millis};
+use crate::values::{duration_text, key_value, millis};
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
@@ -144,19 +144,19 @@ pub struct ConfigureArgs {
     pub topics: Vec<String>,
     /// Visibility timeout: how long a record is locked for its worker, from 1s to 12h [default in a new
     /// queue: 30s]
-    #[arg(long, env = "THALWEG_QUEUE_LOCK", value_name = "TIME")]
+    #[arg(long, env = "THALWEG_QUEUE_LOCK", value_name = "TIME", value_parser = duration_text)]
     pub lock: Option<String>,
     /// Time after which a delivery fails despite renewals, from 1s to 7d, or 0 for none [default in a new queue: 0]
-    #[arg(long, env = "THALWEG_QUEUE_JOB_TIMEOUT", value_name = "TIME")]
+    #[arg(long, env = "THALWEG_QUEUE_JOB_TIMEOUT", value_name = "TIME", value_parser = duration_text)]
     pub job_timeout: Option<String>,
     /// Number of delivery attempts before a record is dead, from 1 to 100 [default in a new queue: 5]
     #[arg(long, env = "THALWEG_QUEUE_DELIVERIES", value_name = "N")]
     pub deliveries: Option<String>,
     /// Backoff before the first redelivery. It doubles with each further one [default in a new queue: 1s]
-    #[arg(long, env = "THALWEG_QUEUE_PAUSE", value_name = "TIME")]
+    #[arg(long, env = "THALWEG_QUEUE_PAUSE", value_name = "TIME", value_parser = duration_text)]
     pub pause: Option<String>,
     /// Maximum backoff [default in a new queue: 10m]
-    #[arg(long, env = "THALWEG_QUEUE_MAX_PAUSE", value_name = "TIME")]
+    #[arg(long, env = "THALWEG_QUEUE_MAX_PAUSE", value_name = "TIME", value_parser = duration_text)]
     pub max_pause: Option<String>,
     /// Where the queue starts in a topic that it has not read before: earliest, latest or by_duration:TIME [default in a
     /// new queue: earliest]

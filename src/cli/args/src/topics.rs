@@ -26,8 +26,8 @@ pub enum TopicCommand {
         /// --default-partitions, 1]
         #[arg(short, long, env = "THALWEG_PARTITIONS", value_name = "N", allow_hyphen_values = true)]
         partitions: Option<i32>,
-        /// Number of replicas of each partition, each on another broker [default: the controllers'
-        /// --default-replication-factor, 1]
+        /// Number of replicas of each partition, each on another broker [default: one per broker, up to 3,
+        /// or the controllers' --default-replication-factor]
         #[arg(short, long, env = "THALWEG_REPLICATION_FACTOR", value_name = "R", allow_hyphen_values = true)]
         replication_factor: Option<i32>,
         /// Topic setting, for example retention.ms=7d or segment.bytes=256MiB. Can be repeated
@@ -69,7 +69,10 @@ pub enum TopicCommand {
     #[command(after_help = "Examples:
   thalweg topic alter events --config retention.ms=1h
   thalweg topic alter events --delete-config retention.ms
-  thalweg topic alter events --partitions 6      (adds partitions; keys may map to others)")]
+  thalweg topic alter events --partitions 6
+
+New partitions move keys to other partitions. If the topic has records that depend on their key's partition, the
+change is refused, and the error names what would break.")]
     Alter {
         /// Name of the topic
         name: String,
@@ -82,6 +85,9 @@ pub enum TopicCommand {
         /// New total number of partitions
         #[arg(short, long, env = "THALWEG_NEW_PARTITIONS", value_name = "N", allow_hyphen_values = true)]
         partitions: Option<i32>,
+        /// Add the partitions even if that breaks the order of keys, deduplication, conditional writes or tombstones
+        #[arg(long, env = "THALWEG_ALTER_FORCE", value_parser = FalseyValueParser::new())]
+        force: bool,
     },
     /// Delete topics
     #[command(

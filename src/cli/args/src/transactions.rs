@@ -22,7 +22,7 @@ pub enum TransactionCommand {
   thalweg transaction list --state ongoing --open-for 10s
   thalweg transaction list --topic events              also finds transactions that hang
 
-A transaction hangs if it is open in a partition and its coordinator does not have it open. Readers with --isolation read_committed
+A transaction hangs if it is open in a partition and its coordinator does not have it open. Readers of committed records
 wait for it. The partition's leader gets the outcome from the coordinator within seconds. If nobody knows the outcome,
 `thalweg cluster health` names the transaction, and `thalweg transaction resolve` ends it."
     )]

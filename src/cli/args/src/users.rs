@@ -66,7 +66,7 @@ A new user may do nothing. Grant rights with `thalweg acl add`. Programs need no
         #[arg(long, env = "THALWEG_NEW_PASSWORD_FILE", value_name = "FILE")]
         new_password_file: Option<PathBuf>,
     },
-    /// Delete the passwords of users. Their logins end. Their other tokens, rules and roles stay
+    /// Delete users with their passwords, logins and tokens. Their rules and roles stay
     #[command(visible_alias = "rm")]
     Delete {
         /// Names of the users

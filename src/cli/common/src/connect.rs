@@ -6,7 +6,7 @@ use crate::logins::Logins;
 use crate::time::now;
 use futures_util::future::BoxFuture;
 use std::time::{Duration, Instant};
-use thalweg_client::{Client, ClientConfig, ClientError, Token};
+use thalweg_client::{Client, ClientConfig, ClientError, ConfigError, Token};
 use thalweg_core::ErrorCode;
 use tonic::Code;
 
@@ -71,6 +71,7 @@ pub fn client_config(global: &Global) -> Result<ClientConfig, CliError> {
     let mut config = ClientConfig::new(global.bootstrap.clone());
     config.client_id = "thalweg-cli".to_owned();
     config.tls = global.tls.client()?;
+    config.allow_plaintext_credentials = global.allow_plaintext_credentials;
     Ok(config)
 }
 
@@ -78,7 +79,7 @@ pub fn client_config(global: &Global) -> Result<ClientConfig, CliError> {
 pub fn unconnected(global: &Global) -> impl FnOnce(ClientError) -> CliError {
     move |error| {
         match error {
-        ClientError::Config(error) => CliError::usage(error),
+        ClientError::Config(error) => misconfigured(error),
         error if matches!(error.code(), Some(ErrorCode::Unauthenticated | ErrorCode::PermissionDenied)) => {
             refused(error, None)
         }
@@ -115,12 +116,22 @@ pub fn refused(error: ClientError, topic: Option<&str>) -> CliError {
         _ => None,
     };
     let failed = match error {
-        ClientError::Config(error) => CliError::usage(error),
+        ClientError::Config(error) => misconfigured(error),
         error => CliError::failed(error),
     };
     match hint {
         Some(hint) => failed.with_hint(hint),
         None => failed,
+    }
+}
+
+/// Converts the error of a client's setting.
+fn misconfigured(error: ConfigError) -> CliError {
+    match error.setting == "allow_plaintext_credentials" {
+        true => CliError::usage(error).with_hint(
+            "turn TLS on with --tls-ca-file, or add --allow-plaintext-credentials if you trust the network",
+        ),
+        false => CliError::usage(error),
     }
 }
 

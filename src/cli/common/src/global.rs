@@ -1,6 +1,7 @@
 //! The flags that every command has.
 
 use crate::error::CliError;
+use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -36,6 +37,9 @@ pub struct Global {
     /// File with the token that tells the brokers who you are. It is read again when it changes
     #[arg(long, global = true, help_heading = CONNECTION, env = "THALWEG_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// Send a token or password without TLS also to other machines. Everyone on the way can read it
+    #[arg(long, global = true, help_heading = CONNECTION, env = "THALWEG_ALLOW_PLAINTEXT_CREDENTIALS", value_parser = BoolishValueParser::new())]
+    pub allow_plaintext_credentials: bool,
     /// Saved profile to use for this command [default: that of `thalweg profile use`]
     #[arg(long, global = true, help_heading = CONNECTION, env = "THALWEG_PROFILE", value_name = "NAME")]
     pub profile: Option<String>,

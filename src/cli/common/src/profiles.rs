@@ -9,7 +9,14 @@ use std::path::{Path, PathBuf};
 use thalweg_runtime::config::ConfigFile;
 
 /// The flags that a profile contains.
-pub const SAVED: [&str; 5] = ["bootstrap", "tls-ca-file", "tls-cert-file", "tls-key-file", "token-file"];
+pub const SAVED: [&str; 6] = [
+    "bootstrap",
+    "tls-ca-file",
+    "tls-cert-file",
+    "tls-key-file",
+    "token-file",
+    "allow-plaintext-credentials",
+];
 
 /// The folder with the settings of the user who runs this process. `None` if the environment names no home
 /// folder.

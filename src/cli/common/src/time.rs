@@ -6,7 +6,7 @@ use jiff::tz::Offset;
 use regex::Regex;
 use std::str::FromStr;
 use thalweg_core::Timestamp;
-use thalweg_core::units::parse_duration;
+use thalweg_core::units::{parse_duration, parse_epoch_millis};
 
 /// A time that the user has given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,8 +51,11 @@ impl FromStr for Moment {
             let millis = parse_duration(ago).ok().and_then(|ago| i64::try_from(ago.as_millis()).ok());
             return millis.map(Moment::Ago).ok_or_else(expected);
         }
-        if text.bytes().all(|b| b.is_ascii_digit()) {
-            return text.parse().map(|millis| Moment::At(Timestamp(millis))).map_err(|_| expected());
+        if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
+            let other_forms = "or write RFC 3339 (2026-01-31T12:00:00Z), or -10m for ten minutes ago";
+            return parse_epoch_millis(text)
+                .map(Moment::At)
+                .map_err(|error| format!("{error}; {other_forms}"));
         }
         rfc3339_millis(text).map(|millis| Moment::At(Timestamp(millis))).ok_or_else(expected)
     }
@@ -102,6 +105,8 @@ mod tests {
             "2026-01-01T00:00:00",
             "2026-01-31[Asia/Tokyo]",
             "-10",
+            "1700000000",
+            "1700000000000000000",
             "99999999999999999999",
         ] {
             assert!(bad.parse::<Moment>().is_err(), "{bad}");

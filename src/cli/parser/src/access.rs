@@ -16,9 +16,10 @@ const MIN_ADMIN_TOKEN: usize = 16;
 #[derive(Debug, Args)]
 pub struct AccessArgs {
     /// Whether clients need a token or a certificate, and the rights for what they do. permissive only logs
-    /// what required would refuse
-    #[arg(long, env = "THALWEG_ACCESS_CONTROL", value_enum, value_name = "off|permissive|required", default_value_t = AccessModeArg::Off)]
-    pub access_control: AccessModeArg,
+    /// what required would refuse. Must be set if other machines can reach the broker [default on loopback
+    /// addresses: off]
+    #[arg(long, env = "THALWEG_ACCESS_CONTROL", value_enum, value_name = "off|permissive|required")]
+    pub access_control: Option<AccessModeArg>,
     /// File with the administrator's token. Whoever has it may do everything
     #[arg(long, env = "THALWEG_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
@@ -49,7 +50,7 @@ pub enum AccessModeArg {
 impl AccessArgs {
     /// Whether calls without the necessary rights are refused.
     pub fn is_required(&self) -> bool {
-        matches!(self.access_control, AccessModeArg::Required)
+        self.access_control == Some(AccessModeArg::Required)
     }
 
     /// The settings of a broker. Reads the administrator's token.
@@ -68,7 +69,7 @@ impl AccessArgs {
             }
             Ok(SecretHash::of(token))
         });
-        let mode = match self.access_control {
+        let mode = match self.access_control.unwrap_or(AccessModeArg::Off) {
             AccessModeArg::Off => AccessMode::Off,
             AccessModeArg::Permissive => AccessMode::Permissive,
             AccessModeArg::Required => AccessMode::Required,

@@ -4,8 +4,7 @@ use clap::Args;
 use std::time::Duration;
 use thalweg_broker::CleanerConfig;
 use thalweg_broker::config::DEFAULT_CLEANER_THREADS;
-use thalweg_core::units::{parse_bytes, parse_duration};
-use thalweg_log::DEFAULT_DEDUPE_BUFFER_BYTES;
+use thalweg_core::units::{parse_duration, parse_size};
 
 /// How a broker compacts logs.
 #[derive(Debug, Clone, Copy, Args)]
@@ -15,12 +14,12 @@ pub struct CleanerArgs {
     pub cleaner_threads: usize,
     /// Memory for the keys of all logs that are being compacted, for example 128MiB. Each key takes 32 bytes;
     /// each thread needs at least 1MiB
-    #[arg(long, env = "THALWEG_CLEANER_DEDUPE_BUFFER", value_name = "BYTES", default_value_t = DEFAULT_DEDUPE_BUFFER_BYTES as u64, value_parser = parse_bytes)]
+    #[arg(long, env = "THALWEG_CLEANER_DEDUPE_BUFFER", value_name = "SIZE", default_value = "128MiB", value_parser = parse_size)]
     pub cleaner_dedupe_buffer: u64,
     /// Maximum bytes per second that all compaction threads together read and write, for example 20MiB.
     /// Independently of this limit, compaction slows down while it delays the flushes of appends [default: no
     /// limit]
-    #[arg(long, env = "THALWEG_CLEANER_IO_MAX_RATE", value_name = "BYTES", value_parser = parse_bytes)]
+    #[arg(long, env = "THALWEG_CLEANER_IO_MAX_RATE", value_name = "SIZE", value_parser = parse_size)]
     pub cleaner_io_max_rate: Option<u64>,
     /// Time to wait before looking again, if no log needs compaction
     #[arg(long, env = "THALWEG_CLEANER_BACKOFF", value_name = "TIME", default_value = "15s", value_parser = parse_duration)]

@@ -1,11 +1,10 @@
 //! Flags for the limits that apply to clients before a broker knows who they are.
 
 use clap::Args;
-use thalweg_core::units::parse_bytes;
+use thalweg_core::units::parse_size;
 use thalweg_runtime::ServerConfig;
 use thalweg_runtime::server::{
     DEFAULT_MAX_CONCURRENT_STREAMS, DEFAULT_MAX_CONNECTIONS_PER_ADDRESS, DEFAULT_MAX_HANDSHAKES_PER_ADDRESS,
-    DEFAULT_MAX_HEADER_LIST_SIZE,
 };
 
 /// The range of `--max-header-size`, in bytes. A token of an OpenID Connect provider alone can have several
@@ -29,7 +28,7 @@ pub struct ConnectionLimitArgs {
     #[arg(long, env = "THALWEG_MAX_CALLS_PER_CONNECTION", value_name = "N", default_value_t = DEFAULT_MAX_CONCURRENT_STREAMS, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_calls_per_connection: u32,
     /// Maximum size of the headers of a client's call, from 4KiB to 1MiB
-    #[arg(long, env = "THALWEG_MAX_HEADER_SIZE", value_name = "BYTES", default_value_t = DEFAULT_MAX_HEADER_LIST_SIZE, value_parser = header_size)]
+    #[arg(long, env = "THALWEG_MAX_HEADER_SIZE", value_name = "SIZE", default_value = "16KiB", value_parser = header_size)]
     pub max_header_size: u32,
 }
 
@@ -47,7 +46,7 @@ impl ConnectionLimitArgs {
 }
 
 fn header_size(text: &str) -> Result<u32, String> {
-    let bytes = parse_bytes(text).map_err(|error| error.to_string())?;
+    let bytes = parse_size(text).map_err(|error| error.to_string())?;
     let size = u32::try_from(bytes).ok().filter(|_| HEADER_SIZES.contains(&bytes));
     size.ok_or_else(|| "expected 4KiB to 1MiB".to_owned())
 }

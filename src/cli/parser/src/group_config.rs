@@ -10,7 +10,7 @@ use thalweg_core::units::parse_duration;
 /// Limits and timeouts of consumer groups.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct GroupConfigArgs {
-    /// How long committed offsets are kept after their group became empty or stopped reading the topic
+    /// How long the offsets of a deleted topic are kept after their group became empty or stopped reading the topic
     #[arg(long, env = "THALWEG_OFFSETS_RETENTION", value_name = "TIME", default_value = "7d", value_parser = parse_duration)]
     pub offsets_retention: Duration,
     /// Maximum number of members of a group

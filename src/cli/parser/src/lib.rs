@@ -8,13 +8,12 @@
 
 mod access;
 mod backup;
-pub mod bare_numbers;
 mod cleaner;
 pub mod completions;
 mod connection_limits;
+mod flag_rules;
 mod group_config;
 mod http;
-pub mod ignored_flags;
 mod oidc;
 mod operator;
 mod servers;
@@ -179,6 +178,7 @@ mod tests {
                 "tls-key-file",
                 "tls-reload-interval",
                 "token-file",
+                "allow-plaintext-credentials",
                 "profile",
             ];
             assert_eq!(flags(connection), expected, "{help}");

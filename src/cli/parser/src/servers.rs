@@ -20,7 +20,7 @@ use thalweg_cli_common::global::OutputFormat;
 use thalweg_controller as controller;
 use thalweg_controller::Voter;
 use thalweg_core::TopicName;
-use thalweg_core::units::{parse_bytes, parse_duration};
+use thalweg_core::units::{parse_bytes, parse_duration, parse_size};
 use thalweg_runtime::config::HostPort;
 
 /// The commands that read a settings file.
@@ -49,9 +49,9 @@ pub struct ServerArgs {
     #[arg(long, env = "THALWEG_METRICS_LISTEN", value_name = "HOST:PORT")]
     pub metrics_listen: Option<HostPort>,
     /// Whether connections are encrypted. permissive accepts both kinds, for the time in which a cluster
-    /// changes to TLS
-    #[arg(long, env = "THALWEG_TLS", value_enum, value_name = "off|permissive|required", default_value_t = TlsMode::Off)]
-    pub tls: TlsMode,
+    /// changes to TLS. Must be set if other machines can reach the server [default on loopback addresses: off]
+    #[arg(long, env = "THALWEG_TLS", value_enum, value_name = "off|permissive|required")]
+    pub tls: Option<TlsMode>,
     /// Whether connections to the port of --metrics-listen are encrypted, with the certificate
     /// of --tls-cert-file. Health probes of Kubernetes cannot use TLS: permissive accepts them too
     #[arg(long, env = "THALWEG_METRICS_TLS", value_enum, value_name = "off|permissive|required", default_value_t = TlsMode::Off)]
@@ -66,6 +66,13 @@ pub struct ServerArgs {
     /// Permissions that new files and folders do not get, in octal. 027 lets the group read them
     #[arg(long, env = "THALWEG_UMASK", value_name = "MASK", default_value = "077", value_parser = umask)]
     pub umask: u16,
+}
+
+impl ServerArgs {
+    /// The mode of `--tls`, or its default.
+    pub fn tls_mode(&self) -> TlsMode {
+        self.tls.unwrap_or(TlsMode::Off)
+    }
 }
 
 fn umask(text: &str) -> Result<u16, &'static str> {
@@ -147,7 +154,8 @@ pub struct DevArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg coordinator --node-id 1 --listen 0.0.0.0:9590 --advertise coordinator-1:9590 \\
-      --controllers controller-1:9490,controller-2:9490,controller-3:9490
+      --controllers controller-1:9490,controller-2:9490,controller-3:9490 \\
+      --tls required --tls-ca-file ca.crt --tls-cert-file coordinator-1.crt --tls-key-file coordinator-1.key
   thalweg coordinator --config /etc/thalweg/coordinator.toml
 
 A coordinator stores nothing on disk. You can run any number of them: they share the consumer groups.
@@ -189,10 +197,11 @@ pub struct CoordinatorArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg controller --node-id 1 --listen 10.0.0.1:9490 --data-dir /var/lib/thalweg/controller \\
-      --voters 1@10.0.0.1:9490,2@10.0.0.2:9490,3@10.0.0.3:9490
+      --voters 1@10.0.0.1:9490,2@10.0.0.2:9490,3@10.0.0.3:9490 \\
+      --tls required --tls-ca-file ca.crt --tls-cert-file controller-1.crt --tls-key-file controller-1.key
   thalweg controller --config /etc/thalweg/controller.toml
-  thalweg controller --node-id 4 --listen 10.0.0.4:9490 --data-dir /var/lib/thalweg/controller --join \\
-      --voters 1@10.0.0.1:9490              then: thalweg cluster add-voter 4@10.0.0.4:9490
+  thalweg controller --config /etc/thalweg/controller.toml --node-id 4 --listen 10.0.0.4:9490 --join
+                                            then: thalweg cluster add-voter 4@10.0.0.4:9490
 
 Start all initial controllers with the same --voters. SIGTERM and Ctrl-C stop it cleanly.")]
 pub struct ControllerArgs {
@@ -225,9 +234,9 @@ pub struct ControllerArgs {
     /// Default number of partitions of new topics
     #[arg(long, env = "THALWEG_DEFAULT_PARTITIONS", value_name = "N", default_value_t = controller::DEFAULT_PARTITIONS, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub default_partitions: i32,
-    /// Default replication factor of new topics
-    #[arg(long, env = "THALWEG_DEFAULT_REPLICATION_FACTOR", value_name = "R", default_value_t = controller::DEFAULT_REPLICATION_FACTOR, value_parser = clap::value_parser!(i32).range(1..=1_000))]
-    pub default_replication_factor: i32,
+    /// Default replication factor of new topics [default: one replica per registered broker, up to 3]
+    #[arg(long, env = "THALWEG_DEFAULT_REPLICATION_FACTOR", value_name = "R", value_parser = clap::value_parser!(i32).range(1..=1_000))]
+    pub default_replication_factor: Option<i32>,
     /// How long a deleted topic can be undeleted. Its data is kept for this time. 0s: deletions are final
     #[arg(long, env = "THALWEG_DELETED_TOPIC_RETENTION", value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
     pub deleted_topic_retention: Duration,
@@ -303,7 +312,9 @@ pub struct DedupArgs {
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = "Examples:
   thalweg broker --node-id 1 --listen 0.0.0.0:9292 --advertise broker-1:9292 --internal-listen 0.0.0.0:9392 \\
-      --controllers controller-1:9490,controller-2:9490,controller-3:9490 --data-dir /var/lib/thalweg --rack eu-1a
+      --controllers controller-1:9490,controller-2:9490,controller-3:9490 --data-dir /var/lib/thalweg --rack eu-1a \\
+      --tls required --tls-ca-file ca.crt --tls-cert-file broker-1.crt --tls-key-file broker-1.key \\
+      --access-control required --admin-token-file admin.token
   thalweg broker --config /etc/thalweg/broker.toml
   thalweg broker list
 
@@ -382,11 +393,11 @@ pub struct BrokerArgs {
     pub replica_lag_time_max: Duration,
     /// Maximum bytes per second for copying partitions that are new on this broker or far behind, for example
     /// 50MiB
-    #[arg(long, env = "THALWEG_REPLICATION_THROTTLED_RATE", value_name = "BYTES", default_value_t = broker::DEFAULT_REPLICATION_THROTTLED_RATE, value_parser = parse_bytes)]
+    #[arg(long, env = "THALWEG_REPLICATION_THROTTLED_RATE", value_name = "SIZE", default_value = "50MiB", value_parser = parse_size)]
     pub replication_throttled_rate: u64,
     /// Bytes per second of stored records that are checked for damage in the background, for example 1MiB. 0:
     /// no checks
-    #[arg(long, env = "THALWEG_SCAN_RATE", value_name = "BYTES", default_value_t = broker::DEFAULT_SCAN_RATE, value_parser = parse_bytes)]
+    #[arg(long, env = "THALWEG_SCAN_RATE", value_name = "SIZE", default_value = "8MiB", value_parser = parse_size)]
     pub scan_rate: u64,
     /// Most bytes of records that are not on disk yet, for example 256MiB. From half of it on, producers and
     /// replication are slowed down to the speed of the disks. With 0, each write waits until the earlier ones are on disk
@@ -412,4 +423,19 @@ pub struct BrokerArgs {
     pub repair: RepairArgs,
     #[command(flatten)]
     pub dedup: DedupArgs,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cli, Command};
+    use clap::Parser;
+
+    #[test]
+    fn default_rates_match_the_broker() {
+        let line = "thalweg broker --node-id 1 --controllers a:1 --data-dir d";
+        let Command::Broker(args) = Cli::parse_from(line.split(' ')).command else { panic!("not broker") };
+        assert_eq!(args.replication_throttled_rate, broker::DEFAULT_REPLICATION_THROTTLED_RATE);
+        assert_eq!(args.scan_rate, broker::DEFAULT_SCAN_RATE);
+    }
 }

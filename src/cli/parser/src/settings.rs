@@ -1,7 +1,7 @@
 //! Merges the settings file with the command line and the environment. Priority: flag, environment, file,
 //! default.
 
-use crate::{Cli, SETTINGS_FILE, WITH_SETTINGS_FILE};
+use crate::{Cli, SETTINGS_FILE, WITH_SETTINGS_FILE, flag_rules};
 use clap::{Arg, ArgMatches, Command, CommandFactory};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -22,18 +22,20 @@ const WITHOUT_PROFILE: [&str; 9] =
 pub enum ParseError {
     /// Clap refused the arguments.
     Usage(clap::Error),
-    /// The settings file is invalid or cannot be read.
-    File(CliError),
+    /// The settings file or the profile cannot be used, or the flags do not fit together.
+    Settings(CliError),
 }
 
 /// Parses the command line. If it names a settings file, the file's values become the defaults.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, ParseError> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let command = match settings_file(&args) {
+    let (command, in_file) = match settings_file(&args) {
         Some((server, path)) => with_file(Cli::command(), server, &path)?,
-        None => with_profile(Cli::command(), &args)?,
+        None => (with_profile(Cli::command(), &args)?, Vec::new()),
     };
-    command.try_get_matches_from(args).map_err(ParseError::Usage)
+    let matches = command.try_get_matches_from(args).map_err(ParseError::Usage)?;
+    flag_rules::check(&matches, &in_file).map_err(ParseError::Settings)?;
+    Ok(matches)
 }
 
 /// Returns the server to run and its settings file. Returns `None` for invalid arguments: clap reports the
@@ -65,7 +67,7 @@ fn with_profile(command: Command, args: &[OsString]) -> Result<Command, ParseErr
     let Some(name) = matches.get_one::<String>("profile").cloned().or_else(|| profiles.current()) else {
         return Ok(command);
     };
-    let values = profiles.load(&name).map_err(ParseError::File)?;
+    let values = profiles.load(&name).map_err(ParseError::Settings)?;
     Ok(values.into_iter().fold(command, |command, (flag, value)| {
         // Clap needs a `'static` default. There is only one profile, so the leak is small.
         command.mut_arg(flag.replace('-', "_"), |arg| arg.default_value(&*value.leak()))
@@ -73,28 +75,32 @@ fn with_profile(command: Command, args: &[OsString]) -> Result<Command, ParseErr
 }
 
 /// Sets the file's values as defaults of the server's flags. Clap then lets the environment and the command
-/// line win.
-fn with_file(command: Command, server: &'static str, path: &PathBuf) -> Result<Command, ParseError> {
-    let unusable = |error| ParseError::File(CliError::usage(error));
+/// line win. Also returns the ids of the flags that the file sets.
+fn with_file(
+    command: Command,
+    server: &'static str,
+    path: &PathBuf,
+) -> Result<(Command, Vec<String>), ParseError> {
+    let unusable = |error| ParseError::Settings(CliError::usage(error));
     let file = ConfigFile::load(path).map_err(unusable)?;
     let mut flags: Vec<String> = Vec::new();
+    let mut in_file = Vec::new();
     let mut with_default = |arg: Arg| {
         let Some(flag) = arg.get_long() else { return arg };
         if NOT_IN_A_FILE.contains(&arg.get_id().as_str()) {
             return arg;
         }
         flags.push(flag.to_owned());
-        match file.get(flag) {
-            // Clap needs a `'static` default. There is only one file, so the leak is small.
-            Some(value) => arg.required(false).default_value(&*value.to_owned().leak()),
-            None => arg,
-        }
+        let Some(value) = file.get(flag) else { return arg };
+        in_file.push(arg.get_id().to_string());
+        // Clap needs a `'static` default. There is only one file, so the leak is small.
+        arg.required(false).default_value(&*value.to_owned().leak())
     };
     let command = command.mut_subcommand(server, |command| command.mut_args(&mut with_default));
     let command = TLS_FILES.into_iter().fold(command, |command, id| command.mut_arg(id, &mut with_default));
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     file.check_keys(&flags).map_err(unusable)?;
-    Ok(command)
+    Ok((command, in_file))
 }
 
 #[cfg(test)]
@@ -112,7 +118,7 @@ mod tests {
         let args = args.into_iter().map(OsString::from);
         parse(args).map_err(|error| match error {
             ParseError::Usage(error) => error.to_string(),
-            ParseError::File(error) => error.to_string(),
+            ParseError::Settings(error) => error.to_string(),
         })
     }
 
@@ -153,7 +159,7 @@ mod tests {
         assert_eq!(files.tls_ca_file, Some(PathBuf::from("ca")));
         assert_eq!(files.tls_cert_file, Some(PathBuf::from("other")));
         let crate::Command::Broker(args) = cli.command else { panic!("not broker") };
-        assert_eq!(args.server.tls, crate::TlsMode::Permissive);
+        assert_eq!(args.server.tls, Some(crate::TlsMode::Permissive));
     }
 
     #[test]
@@ -165,12 +171,15 @@ mod tests {
             ("config = \"other.toml\"", "unknown setting `config`"),
             (&format!("{required}listen = \"nowhere\""), "--listen"),
             (&format!("{required}replica-lag-time-max = \"soon\""), "500ms"),
+            (&format!("{required}replica-lag-time-max = 30"), "the unit is missing"),
+            (&format!("{required}scan-rate = 8"), "the unit is missing"),
+            (&format!("{required}admin-token-file = \"t\""), "--admin-token-file has no effect"),
         ] {
             let error = parse_with(file, &["broker"]).unwrap_err();
             assert!(error.contains(words), "{file}: {error}");
         }
         let missing = parse(["thalweg", "broker", "--config", "/nonexistent.toml"].map(OsString::from));
-        assert!(matches!(missing, Err(ParseError::File(_))));
+        assert!(matches!(missing, Err(ParseError::Settings(_))));
     }
 
     #[test]

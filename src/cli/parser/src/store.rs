@@ -6,7 +6,7 @@ use std::num::NonZeroU8;
 use std::time::Duration;
 use thalweg_broker::StoreConfig;
 use thalweg_cli_common::error::CliError;
-use thalweg_core::units::{parse_bytes, parse_duration};
+use thalweg_core::units::{parse_duration, parse_size};
 
 /// Where a broker keeps old records.
 #[derive(Debug, Clone, Args)]
@@ -21,7 +21,7 @@ pub struct StoreArgs {
     #[arg(long, env = "THALWEG_REMOTE_STORAGE_BY_DEFAULT", value_parser = FalseyValueParser::new())]
     pub remote_storage_by_default: bool,
     /// Memory for records that are read from the object store
-    #[arg(long, env = "THALWEG_OBJECT_STORE_CACHE", value_name = "BYTES", default_value = "256MiB", value_parser = parse_bytes)]
+    #[arg(long, env = "THALWEG_OBJECT_STORE_CACHE", value_name = "SIZE", default_value = "256MiB", value_parser = parse_size)]
     pub object_store_cache: u64,
     /// How many partitions upload at the same time. Each needs up to 64 MiB of memory
     #[arg(long, env = "THALWEG_OBJECT_STORE_UPLOADS", value_name = "N", default_value = "4")]

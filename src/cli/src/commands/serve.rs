@@ -5,6 +5,7 @@ mod broker;
 mod controller;
 mod coordinator;
 mod dev;
+mod exposure;
 mod operator;
 
 pub use broker::run as broker;
@@ -91,7 +92,7 @@ impl Process {
                 access.tls_public_cert_file.clone().zip(access.tls_public_key_file.clone())
             }),
         };
-        if args.tls == TlsMode::Off
+        if args.tls_mode() == TlsMode::Off
             && (tls_options.client_ca_file.is_some() || tls_options.public_identity.is_some())
         {
             return Err(CliError::usage(
@@ -103,8 +104,9 @@ impl Process {
             encrypts_ops.then(|| read_certificates(files, &tls_options, &metrics)).transpose()?;
         let ops_tls = certificates.clone().and_then(|certificates| args.metrics_tls.of_server(certificates));
         let ops_tls = ops_tls.map(|tls| tls.metrics_port());
-        let is_secured = args.tls == TlsMode::Required || access.is_some_and(AccessArgs::is_required);
-        let filter_access = if is_secured { LogFilterAccess::ThisMachine } else { LogFilterAccess::Everyone };
+        let is_open = matches!(args.tls, Some(TlsMode::Off | TlsMode::Permissive))
+            && !access.is_some_and(AccessArgs::is_required);
+        let filter_access = if is_open { LogFilterAccess::Everyone } else { LogFilterAccess::ThisMachine };
         let ops = args
             .metrics_listen
             .as_ref()
@@ -277,17 +279,6 @@ pub(super) fn check_address(
             Ok(())
         }
         Ok(()) => Ok(()),
-    }
-}
-
-/// Warns in the log if other machines can reach a port for servers that has no TLS. Such a port accepts
-/// everyone.
-fn warn_without_tls(listen: SocketAddr, has_tls: bool) {
-    if !has_tls && !listen.ip().is_loopback() {
-        tracing::warn!(
-            %listen,
-            "connections are not encrypted, and everyone who reaches this port may use it; turn on TLS (docs/guides/secure.md)"
-        );
     }
 }
 

@@ -49,14 +49,6 @@ pub fn whole_millis(duration: Duration) -> Option<u64> {
     duration.as_nanos().div_ceil(1_000_000).try_into().ok()
 }
 
-/// A warning if `value` is a bare number that counts as milliseconds, but looks like seconds. `name` is the
-/// flag or setting. If the name states the unit, only numbers like 60 or 86400 are suspect.
-pub fn bare_number_warning(name: &str, value: &str) -> Option<String> {
-    let number: u32 = value.trim().parse().ok()?;
-    let is_suspect = !number.is_multiple_of(1_000) && (number.is_multiple_of(60) || !name.ends_with(".ms"));
-    is_suspect.then(|| format!("{name} takes {number} as milliseconds; write {number}s or {number}ms"))
-}
-
 fn nanoseconds(text: &str) -> Result<u128, &'static str> {
     if !text.contains(|c: char| c.is_ascii_digit()) {
         return Err(NO_NUMBER);
@@ -159,15 +151,5 @@ mod tests {
             let error = parse_duration(text).unwrap_err().to_string();
             assert!(error.contains(reason) && error.contains("500ms"), "{text}: {error}");
         }
-    }
-
-    #[test]
-    fn only_numbers_that_look_like_seconds_get_a_warning() {
-        let values = ["5", "500", "60", "86400", "0", "30000", "60ms", "-1", "9223372036854775807"];
-        let suspect = |name| {
-            Vec::from_iter(values.into_iter().filter(|value| bare_number_warning(name, value).is_some()))
-        };
-        assert_eq!(suspect("--pause"), ["5", "500", "60", "86400"]);
-        assert_eq!(suspect("retention.ms"), ["60", "86400"]);
     }
 }

@@ -33,7 +33,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
             say(global, "the saved users, tokens, rules, roles and quotas are given up")
         }
         Some(SetAsideCommand::Restore { topics, new_name, without_missing }) => {
-            let (advice, is_named) = (advice_for_replaced(admin, &topics).await, !topics.is_empty());
+            let advice = advice_for_replaced(admin, &topics).await;
             let new_name = new_name.unwrap_or_default();
             let request = proto::RestoreSetAsideRequest { topics, new_name, without_missing };
             let results = admin
@@ -42,13 +42,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
                 .map_err(|error| restore_error(error, advice.clone()))?;
             restored(global, &results)?;
             match advice {
-                Some(advice) if is_named => {
-                    Err(CliError::failed("some data stays set aside").with_hint(advice))
-                }
-                Some(advice) => {
-                    eprintln!("warning: some data stays set aside: {advice}");
-                    Ok(())
-                }
+                Some(advice) => Err(CliError::failed("some data stays set aside").with_hint(advice)),
                 None => Ok(()),
             }
         }

@@ -1,6 +1,6 @@
 //! `thalweg broker` as a server.
 
-use super::{Callers, Process, broker_start_error, check_address, require_advertise, resolve};
+use super::{Callers, Process, broker_start_error, check_address, exposure, require_advertise, resolve};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub async fn run(global: &Global, args: BrokerArgs) -> Result<(), CliError> {
 }
 
 async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(), CliError> {
-    let tls = process.tls(args.server.tls, &global.tls)?;
+    let tls = process.tls(args.server.tls_mode(), &global.tls)?;
     let config = BrokerConfig { tls, ..config(args).await? };
     let (tls, advertise) = (config.tls.as_ref(), config.advertise.as_deref());
     check_address(
@@ -99,9 +99,11 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
     let internal = args.internal_advertise.as_ref().or(args.advertise.as_ref());
     require_advertise("--internal-listen", internal_listen, internal, "--internal-advertise")?;
     let access = args.access.config()?;
+    let mut ports = vec![("--listen", listen), ("--internal-listen", internal_listen)];
     let mut kafka = None;
     if let Some(address) = &args.kafka_listen {
         let listen = resolve("--kafka-listen", address).await?;
+        ports.push(("--kafka-listen", listen));
         require_advertise(
             "--kafka-listen",
             listen,
@@ -111,7 +113,9 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
         let advertise = args.kafka_advertise.map(|advertise| advertise.to_string());
         let mut external = None;
         if let Some((address, advertise)) = args.kafka_external_listen.zip(args.kafka_external_advertise) {
-            external = Some((resolve("--kafka-external-listen", &address).await?, advertise.to_string()));
+            let listen = resolve("--kafka-external-listen", &address).await?;
+            ports.push(("--kafka-external-listen", listen));
+            external = Some((listen, advertise.to_string()));
         }
         kafka = Some(KafkaConfig {
             external,
@@ -124,8 +128,10 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
     let mut http = None;
     if let Some(address) = &args.http_listen {
         let listen = resolve("--http-listen", address).await?;
+        ports.push(("--http-listen", listen));
         http = Some(args.http.config(listen, false));
     }
+    exposure::check(&args.server, Some(&args.access), ports)?;
     Ok(BrokerConfig {
         kafka,
         http,

@@ -1,8 +1,7 @@
 //! `thalweg controller`.
 
 use super::{
-    Callers, Process, check_address, controller_start_error, ready, require_advertise, resolve,
-    warn_without_tls,
+    Callers, Process, check_address, controller_start_error, exposure, ready, require_advertise, resolve,
 };
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
@@ -21,9 +20,8 @@ pub async fn run(global: &Global, args: ControllerArgs) -> Result<(), CliError> 
 }
 
 async fn serve(process: &Process, global: &Global, args: ControllerArgs) -> Result<(), CliError> {
-    let tls = process.tls(args.server.tls, &global.tls)?;
+    let tls = process.tls(args.server.tls_mode(), &global.tls)?;
     let config = ControllerConfig { tls, ..config(args).await? };
-    warn_without_tls(config.listen, config.tls.is_some());
     let own = config.voters.iter().find(|voter| voter.id == config.node_id).map(|voter| &voter.endpoint);
     let advertise = config.advertise.as_ref().or(own).map(ToString::to_string);
     let callers =
@@ -46,6 +44,7 @@ async fn config(args: ControllerArgs) -> Result<ControllerConfig, CliError> {
     if !args.voters.iter().any(|voter| voter.id == node_id) {
         require_advertise("--listen", listen, args.advertise.as_ref(), "--advertise")?;
     }
+    exposure::check(&args.server, None, [("--listen", listen)])?;
     Ok(ControllerConfig {
         listen,
         cluster_id: args.cluster_id.map(|id| ClusterId(id.into())),

@@ -1,8 +1,6 @@
 //! `thalweg coordinator`.
 
-use super::{
-    Callers, Process, check_address, coordinator_start_error, require_advertise, resolve, warn_without_tls,
-};
+use super::{Callers, Process, check_address, coordinator_start_error, exposure, require_advertise, resolve};
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
@@ -22,9 +20,8 @@ pub async fn run(global: &Global, args: CoordinatorArgs) -> Result<(), CliError>
 }
 
 async fn serve(process: &Process, global: &Global, args: CoordinatorArgs) -> Result<(), CliError> {
-    let tls = process.tls(args.server.tls, &global.tls)?;
+    let tls = process.tls(args.server.tls_mode(), &global.tls)?;
     let config = CoordinatorConfig { tls, ..config(args).await? };
-    warn_without_tls(config.listen, config.tls.is_some());
     check_address(config.tls.as_ref(), config.advertise.as_deref(), config.listen, Callers::Servers)?;
     let mut is_ready = false;
     loop {
@@ -54,6 +51,7 @@ async fn serve(process: &Process, global: &Global, args: CoordinatorArgs) -> Res
 async fn config(args: CoordinatorArgs) -> Result<CoordinatorConfig, CliError> {
     let listen = resolve("--listen", &args.listen).await?;
     require_advertise("--listen", listen, args.advertise.as_ref(), "--advertise")?;
+    exposure::check(&args.server, None, [("--listen", listen)])?;
     Ok(CoordinatorConfig {
         listen,
         advertise: args.advertise.map(|advertise| advertise.to_string()),

@@ -3,7 +3,7 @@
 
 use super::{
     Callers, Process, broker_start_error, check_address, controller_start_error, coordinator_start_error,
-    print_status, resolve,
+    exposure, print_status, resolve,
 };
 use futures_util::future::try_join_all;
 use std::fmt::Display;
@@ -118,8 +118,8 @@ impl Counts {
 const CONTROLLER_PORTS: u16 = 198;
 /// More nodes of one kind than any version allows.
 const MAX_NODES: u16 = 64;
-/// Maximum default replication factor of new topics.
-const DEFAULT_REPLICAS: u16 = 3;
+/// The most replicas of the internal topics.
+const MAX_INTERNAL_REPLICAS: u16 = 3;
 
 /// Number of partitions of `__consumer_offsets`, and also of `__transaction_state`. It is small because a
 /// development cluster has few groups and producers, and each partition is a folder to create.
@@ -148,8 +148,15 @@ pub async fn run(global: &Global, args: DevArgs) -> Result<(), CliError> {
 }
 
 async fn serve(process: &Process, global: &Global, args: DevArgs) -> Result<(), CliError> {
-    let tls = process.tls(args.server.tls, &global.tls)?;
+    let tls = process.tls(args.server.tls_mode(), &global.tls)?;
     let listen = resolve("--listen", &args.listen).await?;
+    let mut ports = vec![("--listen", listen)];
+    for (flag, address) in [("--kafka-listen", &args.kafka_listen), ("--http-listen", &args.http_listen)] {
+        if let Some(address) = address {
+            ports.push((flag, resolve(flag, address).await?));
+        }
+    }
+    exposure::check(&args.server, Some(&args.access), ports)?;
     // The nodes reach each other on the loopback address, and the brokers at their advertised host.
     let advertise = args.advertise.as_ref().map(ToString::to_string);
     for host in [None, advertise.as_deref()] {
@@ -264,7 +271,7 @@ async fn start_controllers(
     tls: Option<&ServerTls>,
     shutdown: &Shutdown,
 ) -> Result<Vec<Controller>, CliError> {
-    let default_replication_factor = i32::from(counts.brokers.min(DEFAULT_REPLICAS));
+    let internal_replicas = i32::from(counts.brokers.min(MAX_INTERNAL_REPLICAS));
     let voters = voters(counts.controllers, listen)?;
     let cluster_id = cluster_of_brokers(args, counts.brokers);
     // Start them together: a controller may wait for the others.
@@ -274,11 +281,10 @@ async fn start_controllers(
         let port = own.map_or(0, |voter| voter.endpoint.port);
         let config = ControllerConfig {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
-            default_replication_factor,
             offsets_topic_partitions: INTERNAL_TOPIC_PARTITIONS,
-            offsets_topic_replication_factor: default_replication_factor,
+            offsets_topic_replication_factor: internal_replicas,
             transactions_topic_partitions: INTERNAL_TOPIC_PARTITIONS,
-            transactions_topic_replication_factor: default_replication_factor,
+            transactions_topic_replication_factor: internal_replicas,
             deleted_topic_retention: args.deleted_topic_retention,
             cluster_id: cluster_id.clone(),
             tls: tls.cloned(),

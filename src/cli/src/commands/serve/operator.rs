@@ -36,10 +36,10 @@ async fn serve(
     args: OperatorArgs,
     pace: ReconcileIntervals,
 ) -> Result<(), CliError> {
-    let tls = tls(args.server.tls, &global.tls)?;
+    let tls = tls(args.server.tls_mode(), &global.tls)?;
     let token = global.token()?;
     // Everyone who may create a Topic resource can name an address for the operator to connect to.
-    if token.is_some() && args.server.tls != TlsMode::Required {
+    if token.is_some() && args.server.tls_mode() != TlsMode::Required {
         return Err(CliError::usage("the operator sends its token only with --tls required"));
     }
     let kubernetes = Kubernetes::find(args.kubeconfig.as_deref()).await.map_err(|error| {

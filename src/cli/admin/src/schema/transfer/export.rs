@@ -9,6 +9,7 @@ use serde_json::json;
 use std::collections::HashSet;
 use thalweg_cli_args::schemas::TransferArgs;
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
 use thalweg_cli_common::output::print_json;
 use thalweg_cli_common::permissions;
 use thalweg_client::Admin;
@@ -22,8 +23,8 @@ pub(in crate::schema) async fn print(admin: &Admin) -> Result<(), CliError> {
     print_json(&json!(read(admin).await?))
 }
 
-pub(in crate::schema) async fn export(admin: &Admin, args: &TransferArgs) -> Output {
-    let other = Rest::of(args)?;
+pub(in crate::schema) async fn export(global: &Global, admin: &Admin, args: &TransferArgs) -> Output {
+    let other = Rest::of(global, args)?;
     let content = read(admin).await?;
     if let Some(other) = other {
         return Ok(write(&other, &content).await?.output(false));

@@ -9,6 +9,7 @@ use crate::schema::{Output, file, report_warnings, warn};
 use std::path::Path;
 use thalweg_cli_args::schemas::{ImportArgs, TransferArgs};
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
 use thalweg_cli_common::hints::schema_error;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::access::MAX_FREELY_IMPORTED_ID;
@@ -17,8 +18,8 @@ use thalweg_core::access::MAX_FREELY_IMPORTED_ID;
 const FILE_MIB: u64 = 1024;
 const PROBLEMS_HINT: &str = "resolve these problems, or leave their subjects out with --exclude-subject";
 
-pub(in crate::schema) async fn import(admin: &Admin, args: &ImportArgs) -> Output {
-    let content = read(&args.source).await?;
+pub(in crate::schema) async fn import(global: &Global, admin: &Admin, args: &ImportArgs) -> Output {
+    let content = read(global, &args.source).await?;
     let mut selection = Selection::new(&content, &args.filter);
     if !selection.left_out.is_empty() {
         selection.check_left_out_ids(&own::versions(admin).await?);
@@ -81,8 +82,8 @@ fn old_broker() -> CliError {
         .with_hint("finish the upgrade, or import without --dry-run")
 }
 
-async fn read(args: &TransferArgs) -> Result<Content, CliError> {
-    if let Some(other) = Rest::of(args)? {
+async fn read(global: &Global, args: &TransferArgs) -> Result<Content, CliError> {
+    if let Some(other) = Rest::of(global, args)? {
         return other.read().await;
     }
     Content::parse(&file::read(Path::new(&args.place), FILE_MIB)?).map_err(|error| {

@@ -8,9 +8,11 @@ use reqwest::{Certificate, Method, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::error::Error;
+use std::net::IpAddr;
 use std::time::Duration;
 use thalweg_cli_args::schemas::TransferArgs;
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::global::Global;
 
 /// How many subjects are read at the same time.
 const AT_ONCE: usize = 8;
@@ -18,6 +20,12 @@ const AT_ONCE: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The most bytes of an answer.
 const MAX_BYTES: usize = 64 << 20;
+
+/// Whether the URL names this machine. Names other than `localhost` are not resolved.
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
+}
 
 pub(super) struct Rest {
     client: reqwest::Client,
@@ -28,7 +36,7 @@ pub(super) struct Rest {
 
 impl Rest {
     /// The registry that the arguments name. `None` if they name a file.
-    pub(super) fn of(args: &TransferArgs) -> Result<Option<Rest>, CliError> {
+    pub(super) fn of(global: &Global, args: &TransferArgs) -> Result<Option<Rest>, CliError> {
         if !args.place.contains("://") {
             return Ok(None);
         }
@@ -39,6 +47,18 @@ impl Rest {
         let credential =
             args.registry_credential_file.as_deref().map(|path| file::read(path, 1)).transpose()?;
         let credential = credential.map(|text| text.trim_start_matches('\u{feff}').trim().to_owned());
+        let has_credential = credential.is_some() || !url.username().is_empty() || url.password().is_some();
+        if has_credential
+            && url.scheme() == "http"
+            && !is_loopback(&url)
+            && !global.allow_plaintext_credentials
+        {
+            let origin = url.origin().ascii_serialization();
+            let error =
+                CliError::usage(format_args!("refusing to send a token or password to {origin} without TLS"));
+            return Err(error
+                .with_hint("use https://, or add --allow-plaintext-credentials if you trust the network"));
+        }
         // The client takes the provider of the process. It is no error if that is set already.
         let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
         let cas = match url.scheme() {
