@@ -40,6 +40,7 @@ fn options(group: &str) -> v1::MemberOptions {
         group_id: group.to_owned(),
         subscription: Some(v1::GroupSubscription { topics: vec![TOPIC.into()], ..Default::default() }),
         auto_commit_interval_ms: Some(1_000),
+        offset_reset: v1::OffsetReset::Latest.into(),
         ..Default::default()
     }
 }
@@ -193,13 +194,14 @@ async fn a_stopped_group_misses_no_record_of_a_changed_topic() {
     api.create_topic(TOPIC, 2, &[]).await;
     write(&api, 0..2, "old", 5).await;
     assert_eq!(consume(&dev, &["--from-beginning"]).0.len(), 10);
+    let latest = ["--auto-offset-reset", "latest"];
     let grow = v1::CreatePartitionsRequest { topic: TOPIC.into(), total_partitions: 3, ..Default::default() };
     within("CreatePartitions", api.admin.clone().create_partitions(grow)).await.unwrap();
     write(&api, 2..3, "added", 5).await;
-    assert_eq!(numbers(&consume(&dev, &[]).0, "added"), all(2..3, 5));
+    assert_eq!(numbers(&consume(&dev, &latest).0, "added"), all(2..3, 5));
     recreate(&api, 1).await;
     write(&api, 0..1, "new", 12).await;
-    assert_eq!(numbers(&consume(&dev, &[]).0, "new"), all(0..1, 12));
+    assert_eq!(numbers(&consume(&dev, &latest).0, "new"), all(0..1, 12));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -28,6 +28,7 @@ fn options(group: &str, topics: &[&str]) -> Option<v1::MemberOptions> {
         group_id: group.into(),
         member_id: "m".into(),
         subscription,
+        offset_reset: v1::OffsetReset::Latest.into(),
         ..Default::default()
     })
 }
@@ -107,11 +108,9 @@ async fn missing_topics_and_ignored_fields_are_named() {
     let warnings: Vec<_> = joined.metadata().get_all(WARNING_HEADER).iter().collect();
     assert_eq!(warnings, ["topic typo does not exist; the member reads it when it is created"]);
     let offsets = v1::FetchOffsetsRequest { group_id: "polls".into(), member_epoch: 3, ..Default::default() };
-    let answer = api.groups.fetch_offsets(offsets).await.unwrap();
-    assert_eq!(
-        answer.metadata().get(WARNING_HEADER).unwrap(),
-        "member_epoch has no effect without member_id"
-    );
+    let error =
+        refused(api.groups.fetch_offsets(offsets).await, Code::InvalidArgument, ErrorCode::InvalidRequest);
+    assert_eq!(error.message, "member_epoch has no effect without member_id");
     let mut member = Subscriber::open(&api, &["t", "typo"]).await;
     let missing = member.next(|event| match event {
         Event::Heartbeat(heartbeat) => Some(heartbeat.missing_topics),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use thalweg_proto::v1;
 
 const TOPIC: &str = "t";
+const LATEST: [&str; 2] = ["--auto-offset-reset", "latest"];
 
 fn consume(dev: &Dev, more: &[&str]) -> String {
     dev.cli(&["consume", TOPIC, "--group", "g", "--timeout-ms", "3000"]).args(more).run().ok().text()
@@ -21,9 +22,9 @@ fn a_member_that_printed_nothing_commits_its_position() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", TOPIC]).run().ok();
     dev.cli(&["produce", TOPIC]).input("before\n").run().ok();
-    assert_eq!(consume(&dev, &[]), "");
+    assert_eq!(consume(&dev, &LATEST), "");
     dev.cli(&["produce", TOPIC]).input("between\n").run().ok();
-    assert_eq!(consume(&dev, &[]), "between\n");
+    assert_eq!(consume(&dev, &LATEST), "between\n");
 }
 
 /// The reader of the output is slower than the group's `--max-poll-interval-ms`. The member must still react
@@ -106,9 +107,9 @@ async fn a_lost_position_is_reset_once() {
     let request = v1::DeleteRecordsRequest { partitions: vec![partition], ..Default::default() };
     let deleted = within("DeleteRecords", api.admin.clone().delete_records(request)).await.unwrap();
     assert_eq!(deleted.into_inner().results[0].error, None);
-    assert_eq!(consume(&dev, &[]), "");
+    assert_eq!(consume(&dev, &LATEST), "");
     assert!(api.produce_values(TOPIC, 0, &["d"]).await.unwrap().error.is_none());
-    assert_eq!(consume(&dev, &[]), "d\n");
+    assert_eq!(consume(&dev, &LATEST), "d\n");
 }
 
 /// The commit was delayed, and the member has continued through another broker meanwhile.

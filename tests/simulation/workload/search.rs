@@ -34,6 +34,7 @@ pub async fn search(run_state: Rc<RunState>, bootstrap: Vec<String>, view: View)
         let mut request = v1::SearchRequest {
             topic: topic.to_owned(),
             ranges: vec![v1::SearchRange { partition: index, first_offset, end_offset: None }],
+            isolation_level: v1::IsolationLevel::from(view.isolation()).into(),
             backwards: dice.below(2) == 0,
             max_records: Some(dice.between(10, 100) as u32),
             max_searched_bytes: Some(dice.between(1, 100_000) as u32),

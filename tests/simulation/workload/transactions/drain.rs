@@ -107,7 +107,9 @@ pub async fn high_watermark(api: &Api, topic: &str, index: i32) -> Result<i64, A
         spec: proto::OffsetSpec::Latest.into(),
         ..Default::default()
     };
-    let request = proto::ListOffsetsRequest { partitions: vec![place], ..Default::default() };
+    let isolation_level = proto::IsolationLevel::ReadUncommitted.into();
+    let request =
+        proto::ListOffsetsRequest { partitions: vec![place], isolation_level, ..Default::default() };
     let mut service = api.consumer();
     let call = async move { service.list_offsets(deadline(request)).await };
     let found = api.within(Duration::ZERO, call).await?.results.pop().unwrap_or_default();

@@ -147,9 +147,12 @@ fn t27_groups_and_offsets_stay_until_their_transactions_are_decided() {
         a.beat(&mut rig).unwrap();
     }
     assert_eq!(rig.committed("g"), [(0, 1)]);
+    rig.delete("u");
+    rig.pass(600_000);
+    assert_eq!(rig.shard.offset_count(), 2, "the committed offset and the pending one");
     next.ends(&mut rig, false);
     rig.pass(600_000);
-    assert_eq!(rig.committed("g"), []);
+    assert_eq!(rig.shard.offset_count(), 0);
 }
 
 #[test]
