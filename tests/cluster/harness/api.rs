@@ -173,7 +173,7 @@ impl Api {
         values
     }
 
-    /// Returns the offset after the last record.
+    /// Returns the offset after the last record, also if its transaction is open.
     pub async fn end_offset(&self, topic: &str, partition: i32) -> i64 {
         let request = v1::ListOffsetsRequest {
             partitions: vec![v1::ListOffsetsPartition {
@@ -182,6 +182,7 @@ impl Api {
                 spec: v1::OffsetSpec::Latest.into(),
                 ..Default::default()
             }],
+            isolation_level: v1::IsolationLevel::ReadUncommitted.into(),
             ..Default::default()
         };
         let answer =
@@ -231,6 +232,7 @@ pub fn fetch_request(topic: &str, partition: i32, offset: i64) -> v1::FetchReque
             ..Default::default()
         }],
         min_bytes: Some(0),
+        isolation_level: v1::IsolationLevel::ReadUncommitted.into(),
         ..Default::default()
     }
 }

@@ -9,7 +9,8 @@ use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use thalweg_cluster_logs::api::has_no_answer;
+use std::time::Duration;
+use thalweg_cluster_logs::api::{DEFAULT_TIMEOUT, has_no_answer};
 use thalweg_cluster_logs::caller::{Caller, Source};
 use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_cluster_logs::transaction::Transaction;
@@ -41,6 +42,8 @@ fn own_transaction(caller: &Caller, id: &str, producer_id: i64, producer_epoch: 
 pub struct WatchedRecords {
     transaction: Transaction,
     write: TransactionWrite,
+    /// How long the answer may wait for the report.
+    timeout: Duration,
 }
 
 impl WatchedRecords {
@@ -66,8 +69,16 @@ impl WatchedRecords {
         let kind = if request.delay.is_some() { WriteKind::Delayed } else { WriteKind::Records };
         let target = WriteTarget::new(kind, "", &request.topic, request.partition.unwrap_or(-1));
         let end = i64::from(producer.sequence.max(0)) + count;
+        let timeout = match request.timeout_ms {
+            0 => DEFAULT_TIMEOUT,
+            millis => Duration::from_millis(millis.into()),
+        };
         // A request without records loses nothing.
-        (count > 0).then_some(WatchedRecords { transaction, write: TransactionWrite { target, end } })
+        (count > 0).then_some(WatchedRecords {
+            transaction,
+            write: TransactionWrite { target, end },
+            timeout,
+        })
     }
 
     /// Reports the answer if necessary. Call this before the client gets it.
@@ -89,7 +100,7 @@ impl WatchedRecords {
         } else {
             return;
         }
-        reports::send(transactions, caller, self.transaction, report).await;
+        reports::send(transactions, &caller.within(self.timeout), self.transaction, report).await;
     }
 }
 

@@ -116,9 +116,10 @@ async fn a_commit_with_records_is_refused_and_does_nothing() {
     let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
     stream.commit(commit_of(&producer), Some(producer.request("t", 0, "b"))).await;
     assert_eq!(stream.commit_ack().await, (0, Err(ErrorCode::InvalidRequest)));
+    producer.send("t", 0, "c").await.unwrap();
     producer.commit().await.unwrap();
     setup.groups.transactions.completed("p").await;
-    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["a"]);
+    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["a", "c"]);
 }
 
 #[tokio::test]
