@@ -81,11 +81,14 @@ impl Subscriber {
 
     async fn read_until(&mut self, last: &str) -> Vec<String> {
         let mut read: Vec<String> = Vec::new();
-        while read.last().is_none_or(|value| value != last) {
-            if let Event::Records(data) = self.next().await {
-                read.extend(values(data));
+        let receive = async {
+            while read.last().is_none_or(|value| value != last) {
+                if let Event::Records(data) = self.next().await {
+                    read.extend(values(data));
+                }
             }
-        }
+        };
+        within("the last record", receive).await;
         read
     }
 
