@@ -176,7 +176,7 @@ fn a_deleted_user_keeps_no_token() {
     let dev = Dev::start();
     let password = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&password, "a-password-of-some-length").unwrap();
-    at(&dev, "user create ann --password-file").args([password.path()]).run().ok();
+    at(&dev, "user create ann").args(["--password-file", password.path().to_str().unwrap()]).run().ok();
     for user in ["ann", "billing"] {
         at(&dev, "token create").args([user]).run().ok();
     }

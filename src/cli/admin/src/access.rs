@@ -12,11 +12,17 @@ use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::Timestamp;
-use thalweg_core::access::{AccessRule, PatternType};
+use thalweg_core::access::{AccessRule, Operation, PatternType, Resource};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
 
 pub fn failed(error: ClientError) -> CliError {
     refused(error, None)
+}
+
+/// Fails unless the caller may change users, roles and quotas. For commands that list them first, because a refusal
+/// of the list would name too small a right.
+pub async fn require_manager(admin: &Admin) -> Result<(), CliError> {
+    permissions::require(admin, Operation::Alter, Resource::CLUSTER).await
 }
 
 /// Runs `thalweg token`.
@@ -261,6 +267,7 @@ pub async fn role(global: &Global, args: RoleArgs) -> Result<(), CliError> {
 async fn revoke(global: &Global, admin: &Admin, members: &[proto::RoleMember]) -> Result<(), CliError> {
     let role = members.first().map(|member| member.role.clone()).unwrap_or_default();
     let request = proto::ListRolesRequest { role: role.clone(), principal: String::new() };
+    require_manager(admin).await?;
     let before = admin.list_roles(request).await.map_err(failed)?;
     admin.alter_roles(&[], members).await.map_err(failed)?;
     let mut missing = Vec::new();
@@ -286,6 +293,7 @@ pub async fn quota(global: &Global, args: QuotaArgs) -> Result<(), CliError> {
                 let message = "set at least one of --bytes-in, --bytes-out, --calls and --connections";
                 return Err(CliError::usage(message));
             }
+            require_manager(&admin).await?;
             let quotas = admin.list_quotas().await.map_err(failed)?;
             let before =
                 quotas.into_iter().find(|quota| quota.principal == principal.as_str()).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! `thalweg user`, `login` and `logout`: people with passwords.
 
-use super::access::{between, failed, say};
+use super::access::{between, failed, require_manager, say};
 use super::password::{Ask, password, password_of};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -55,6 +55,7 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
                 permissions::require_for_users(&admin, users.iter().map(ToString::to_string).collect())
                     .await?;
             }
+            require_manager(&admin).await?;
             let known = admin.list_users().await.map_err(failed)?;
             for user in &users {
                 // The tokens go first, so that the command can be repeated after a failure. A name without a password is

@@ -2,7 +2,6 @@
 
 use super::effect::{Effect, lacks, shows};
 use super::groups::{GROUP_AT_END, GROUP_AT_START};
-use super::records::IN_TOPIC;
 use super::scope::Scope;
 use super::trial::Outcome;
 use super::{Job, Secured, run};
@@ -15,6 +14,8 @@ const DESCRIBE: &str = "transaction describe ID";
 const LIST_OPEN: &str = "transaction list --topic TOPIC";
 const COMMITTED: Effect =
     shows("consume TOPIC --from-beginning --until-end --isolation read_committed", "hello");
+const UNCOMMITTED: Effect =
+    shows("consume TOPIC --from-beginning --until-end --isolation read_uncommitted", "hello");
 const ENDED: Effect = lacks(LIST_OPEN, "TOPIC");
 
 pub const JOBS: &[Job] = &[
@@ -65,7 +66,7 @@ pub const HANGING: &[Job] = &[
 fn leave_open(job: &Scope) {
     job.prepare(&["topic create TOPIC"]);
     let _producer = job.start(&format!("{WRITE} --transaction-timeout-ms 600000"));
-    IN_TOPIC.wait(job);
+    UNCOMMITTED.wait(job);
 }
 
 async fn commit_offset(job: &Scope, client: Client) -> Outcome {
