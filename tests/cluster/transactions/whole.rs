@@ -40,7 +40,8 @@ async fn only_a_forced_trim_cuts_into_an_open_transaction() {
     let mut producer = Transactional::open(&api, "a").await;
     producer.write("t", 1, &["one", "two"]).await.unwrap();
     dev.cli(&["topic", "trim", "t", "--all"]).run().refused(&["t-1 since offset 1", "--force"]);
-    await_committed(&dev, "t", "plain\nplain\n");
+    let untrimmed = dev.cli(&["consume", "t", "--from-beginning", "--max-records", "2"]).run().ok();
+    assert_eq!(untrimmed.text(), "plain\nplain\n");
     let partitions = vec![v1::DeleteRecordsPartition { topic: "t".into(), partition: 1, before_offset: 2 }];
     let refused =
         api.admin.clone().delete_records(v1::DeleteRecordsRequest { partitions, ..Default::default() }).await;

@@ -155,7 +155,7 @@ async fn failed_records_are_counted_even_if_their_deliveries_are_dropped() {
     let clone = producer.clone();
     assert!(clone.failed_records() == 0 && clone.first_failure().is_none());
     drop(send_all(&producer, 200).await);
-    producer.close().await.unwrap();
+    assert_eq!(producer.close().await.unwrap_err().code(), Some(ErrorCode::InvalidTimestamp));
     let written = cluster.lock().logs[0].values().len();
     assert!((1..200).contains(&written), "{written}");
     assert_eq!(clone.failed_records(), 200 - written as u64);
