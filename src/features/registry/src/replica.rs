@@ -163,13 +163,17 @@ impl Replica {
     /// Like [`current`](Self::current), for a caller who is told what the state lacks. After a loss of the
     /// metadata, a broker that the controllers no longer know may have the registry.
     pub async fn complete(self: &Arc<Self>, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
-        let current = self.current(caller).await?;
-        if current.position.is_none() && self.local.engine.metadata.image().was_recovered() {
+        let current = self.current(caller).await;
+        let is_missing = match &current {
+            Ok(state) => state.position.is_none(),
+            Err(error) => error.code == ErrorCode::CoordinatorNotAvailable && self.topic_id().is_none(),
+        };
+        if is_missing && self.local.engine.metadata.image().was_recovered() {
             let message = "the controllers were lost or restored, and brokers that are down may have the registry; \
                 start them. If there is no registry to wait for: thalweg schema configure --begin-empty";
             return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
         }
-        Ok(current)
+        current
     }
 
     async fn read_with_proof(&self, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
