@@ -9,6 +9,7 @@ use crate::health::durability::{self, Durability};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
+use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::partitioner::PARTITION_COUNT_LEASE;
@@ -17,8 +18,9 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_tiering::Tiering;
 use tokio::time::Instant;
 
-/// The time in which other brokers normally learn of a change of the metadata.
-const METADATA_SPREAD: Duration = Duration::from_millis(500);
+/// The time after which all producers use a new partition count: their lease, and half a second in which the other
+/// brokers learn of the change.
+const GROWTH_WAIT: Duration = PARTITION_COUNT_LEASE.saturating_add(Duration::from_millis(500));
 
 /// The operations on topics, brokers and controllers.
 pub struct Admin {
@@ -124,12 +126,19 @@ impl Admin {
         // Kafka's protocol has no field for a consent or a warning, and its producers have no lease.
         let is_native = caller.protocol != Protocol::Kafka;
         let warnings = if is_native { self.check_growth(&request, until).await? } else { Vec::new() };
+        let name = request.topic.clone();
         let mut answer = self.controller.create_partitions(request, time_left(until)).await?;
         answer.warnings = warnings;
         if !check_only {
+            if !is_native || !answer.warnings.is_empty() {
+                tracing::warn!(
+                    topic = name,
+                    "with new partitions, keys and message ids select other partitions"
+                );
+            }
             self.local.wait_applied(answer.metadata_version, until).await?;
             if is_native {
-                tokio::time::sleep(PARTITION_COUNT_LEASE + METADATA_SPREAD).await;
+                tokio::time::sleep(GROWTH_WAIT).await;
             }
             if let Some(topic) = &mut answer.topic
                 && let Some(now) = self.local.engine.metadata.image().topic(&topic.name)
@@ -149,6 +158,11 @@ impl Admin {
         request: &v1::CreatePartitionsRequest,
         until: Instant,
     ) -> Result<Vec<String>, ApiError> {
+        if !request.validate_only && time_left(until) <= GROWTH_WAIT {
+            let message =
+                format!("adding partitions takes more than {GROWTH_WAIT:?}; give the call a later deadline");
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        }
         // An invalid request gets its own error first.
         let trial = v1::CreatePartitionsRequest { validate_only: true, ..request.clone() };
         let valid = self.controller.create_partitions(trial, time_left(until)).await?;
@@ -156,7 +170,8 @@ impl Admin {
         let image = self.local.engine.metadata.image();
         let topic = image.topic(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
         // The change itself needs the rest of the time.
-        let consequences = self.growth.consequences(topic, Instant::now() + time_left(until) / 4).await;
+        let search_until = Instant::now() + time_left(until) / 4;
+        let consequences = self.growth.consequences(topic, self.local.engine.clock.now(), search_until).await;
         if consequences.is_empty() || request.force {
             return Ok(consequences);
         }

@@ -9,7 +9,7 @@ use thalweg_cluster_logs::logs::{
 use thalweg_cluster_logs::{ClusterLogs, Logs};
 use thalweg_core::batch::{BatchError, BatchIter, Limits, Records};
 use thalweg_core::metadata::TopicImage;
-use thalweg_core::{ErrorCode, Offset, message_id};
+use thalweg_core::{ErrorCode, Offset, Timestamp, message_id};
 use thalweg_delays::Delays;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
@@ -24,6 +24,8 @@ const READ_BYTES: usize = 1 << 20;
 enum Dependency {
     Keys,
     MessageIds,
+    /// Message ids outlive their records until the end of `dedup.window.ms`.
+    RecentlyDeletedRecords,
     DelayedRecords,
     /// Some records could not be searched.
     Unknown,
@@ -41,6 +43,9 @@ impl Dependency {
             ),
             Dependency::Keys => format!("the topic has records with keys: {of_keys}"),
             Dependency::MessageIds => format!("the topic has records with message ids: {of_ids}"),
+            Dependency::RecentlyDeletedRecords => {
+                format!("the topic may remember the message ids of deleted records: {of_ids}")
+            }
             Dependency::DelayedRecords => {
                 "the topic has delayed records, which keep their partitions: their keys \
                                            and message ids may then select other partitions"
@@ -62,9 +67,9 @@ pub struct Growth {
 
 impl Growth {
     /// One sentence for each guarantee that more partitions would break.
-    pub async fn consequences(&self, topic: &TopicImage, until: Instant) -> Vec<String> {
+    pub async fn consequences(&self, topic: &TopicImage, now: Timestamp, until: Instant) -> Vec<String> {
         let mut found = BTreeSet::new();
-        let searched = tokio::time::timeout_at(until, self.search(topic, until, &mut found)).await;
+        let searched = tokio::time::timeout_at(until, self.search(topic, now, until, &mut found)).await;
         if found.is_empty() && !matches!(searched, Ok(Ok(()))) {
             found.insert(Dependency::Unknown);
         }
@@ -75,6 +80,7 @@ impl Growth {
     async fn search(
         &self,
         topic: &TopicImage,
+        now: Timestamp,
         until: Instant,
         found: &mut BTreeSet<Dependency>,
     ) -> Result<(), ApiError> {
@@ -90,7 +96,14 @@ impl Growth {
         let starts = self.offsets(&partitions, OffsetQuery::Earliest, until).await?;
         let ends = self.offsets(&partitions, OffsetQuery::Latest, until).await?;
         let mut searched_bytes = 0;
-        for ((partition, mut offset), end) in partitions.into_iter().zip(starts).zip(ends) {
+        let window_ms = topic.config.dedup_window_ms;
+        let window_start = now.saturating_add_millis(-window_ms);
+        for ((partition, start), end) in partitions.into_iter().zip(starts).zip(ends) {
+            let may_remember_ids = window_ms > 0 && start > Offset(0);
+            if may_remember_ids && start == end {
+                found.insert(Dependency::RecentlyDeletedRecords);
+            }
+            let mut offset = start;
             while offset < end {
                 let request = ReadRequest {
                     source: ReadSource::Leader,
@@ -99,6 +112,10 @@ impl Growth {
                 };
                 let mut response = self.logs.read(request).await?;
                 let batches = response.take_one()?.ok_or_else(incomplete_search)?;
+                // The deleted records are older than the first one that remains.
+                if may_remember_ids && offset == start && !begins_before(&batches.bytes, window_start) {
+                    found.insert(Dependency::RecentlyDeletedRecords);
+                }
                 add_dependencies(&batches.bytes, found).map_err(|_| incomplete_search())?;
                 searched_bytes += batches.bytes.len();
                 if searched_bytes > MAX_SEARCHED_BYTES {
@@ -138,6 +155,10 @@ pub fn refusal(topic: &str, consequences: &[String]) -> ApiError {
 
 fn incomplete_search() -> ApiError {
     ApiError::new(ErrorCode::ForceRequired, "not all records were searched")
+}
+
+fn begins_before(batches: &[u8], time: Timestamp) -> bool {
+    matches!(BatchIter::new(batches).next(), Some(Ok(first)) if first.header.max_timestamp < time)
 }
 
 fn add_dependencies(batches: &[u8], found: &mut BTreeSet<Dependency>) -> Result<(), BatchError> {
