@@ -30,7 +30,7 @@ use times::Times;
 const TOPIC: &str = "rolled";
 const PARTITIONS: u32 = 6;
 /// The highest feature level of the program under test.
-const NEWEST: u64 = 19;
+const NEWEST: u64 = 20;
 /// Kubernetes' grace period for brokers, as docs/guides/upgrade.md recommends.
 const BROKER_GRACE: Duration = Duration::from_secs(60);
 /// The grace period for all other processes.

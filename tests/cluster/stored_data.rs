@@ -16,12 +16,12 @@ use tokio::net::TcpStream;
 
 /// The committed offsets and the transactional ids in the stored folders are old, and must not expire.
 const RETENTION: &str = "36500d";
-/// The start of 1 January 2028 in UTC, in milliseconds. The stored delayed record is due on that day.
+/// The start of 1 January 2028 in UTC, in milliseconds. The stored delayed record is due in the week from then on.
 const DUE_DAY_MS: i64 = 1_830_297_600_000;
 /// The start of 6 January 2027 in UTC, in milliseconds. On that day, the stored deleted topic is purged.
 const PURGE_DAY_MS: i64 = 1_799_193_600_000;
-/// The length of a day, in milliseconds.
-const DAY_MS: i64 = 86_400_000;
+/// The length of a week, in milliseconds.
+const WEEK_MS: i64 = 604_800_000;
 
 /// Unpacks an archive of `tests/stored`.
 pub fn unpack(archive: &Path, into: &Path) {
@@ -203,7 +203,7 @@ impl Opened<'_> {
             assert!(delivered.is_empty() || now_ms() >= DUE_DAY_MS, "{}: {delivered:?}", self.name);
             for record in &waiting {
                 let due_ms = record["due_ms"].as_i64().unwrap();
-                assert!((DUE_DAY_MS..DUE_DAY_MS + DAY_MS).contains(&due_ms), "{}: {record}", self.name);
+                assert!((DUE_DAY_MS..DUE_DAY_MS + WEEK_MS).contains(&due_ms), "{}: {record}", self.name);
             }
             // During its delivery, the record can be in both lists.
             (texts(&[waiting, delivered].concat(), "value") == ["kept"]).then_some(())

@@ -441,6 +441,10 @@ pub struct DescribeQuorumResponse {
     /// `silent_voters`.
     #[prost(btree_map = "uint64, uint64", tag = "13")]
     pub last_indexes: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// Whether the answering controller was given the cluster's id. Brokers may then have data from before its
+    /// metadata began.
+    #[prost(bool, tag = "14")]
+    pub may_have_old_data: bool,
 }
 /// Data on a broker that the metadata does not describe. Each report replaces the previous one.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3123,6 +3127,9 @@ pub struct JoinTransactionReply {
     /// then writes a marker with the number `last_marker` that ends nothing, unless the partition has one.
     #[prost(int32, optional, tag = "3")]
     pub began_after: ::core::option::Option<i32>,
+    /// Whether the coordinator knows refused writes of the transaction.
+    #[prost(bool, tag = "4")]
+    pub has_refused_writes: bool,
 }
 /// Ends a transaction. The answer is a thalweg.v1.EndTransactionResponse.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3141,6 +3148,89 @@ pub struct EndTransaction {
     /// if none was open. So a late copy of the call does not end the next transaction.
     #[prost(int32, optional, tag = "4")]
     pub open_after: ::core::option::Option<i32>,
+    /// The `version` of the refused writes that the sender has found replaced; 0 if it has not looked. If the
+    /// transaction has another version, a commit changes nothing, and the answer is a RefusedWrites. Absent: refused
+    /// writes do not prevent the commit, as in Kafka.
+    #[prost(uint32, optional, tag = "5")]
+    pub replaced_version: ::core::option::Option<u32>,
+}
+/// A write of a transaction. Its names are those of the client's request, and may be invalid.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionWrite {
+    /// What it writes.
+    #[prost(enumeration = "WriteKind", tag = "1")]
+    pub kind: i32,
+    /// The group; empty for records.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The topic's name.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "4")]
+    pub partition: i32,
+    /// The sequence after its last record; 0 for offsets.
+    #[prost(int64, tag = "5")]
+    pub end: i64,
+}
+/// Tells the coordinator what has become of writes. Ignored if their transaction has ended. Answered when the
+/// change is durable.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportWrites {
+    /// The transactional id.
+    #[prost(string, tag = "1")]
+    pub transactional_id: ::prost::alloc::string::String,
+    /// The producer id.
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    /// The producer epoch.
+    #[prost(int32, tag = "3")]
+    pub producer_epoch: i32,
+    /// The writes that have failed.
+    #[prost(message, repeated, tag = "4")]
+    pub refused: ::prost::alloc::vec::Vec<TransactionWrite>,
+    /// The writes that have succeeded, and may replace refused ones.
+    #[prost(message, repeated, tag = "5")]
+    pub accepted: ::prost::alloc::vec::Vec<TransactionWrite>,
+}
+/// The coordinator has noted the writes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportWritesReply {}
+/// The refused writes of a transaction, for which no replacement was reported.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RefusedWrites {
+    /// Grows with each change.
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// The writes.
+    #[prost(message, repeated, tag = "2")]
+    pub writes: ::prost::alloc::vec::Vec<TransactionWrite>,
+    /// Whether there were too many to remember. `writes` is then empty.
+    #[prost(bool, tag = "3")]
+    pub are_too_many: bool,
+}
+/// A transaction in a partition that the called broker leads.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountRecordsRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The producer id.
+    #[prost(int64, tag = "3")]
+    pub producer_id: i64,
+    /// The producer epoch.
+    #[prost(int32, tag = "4")]
+    pub producer_epoch: i32,
+}
+/// The records of the transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountRecordsResponse {
+    /// The sequence after the last record; 0 if there is none.
+    #[prost(int32, tag = "1")]
+    pub next_sequence: i32,
 }
 /// What the leader of a transaction's partitions does about their markers. For a producer whose short
 /// transactions follow each other, the leader writes each marker together with the next records, and the
@@ -3280,6 +3370,43 @@ pub struct ListOffsetTransactionsReply {
     #[prost(message, repeated, tag = "1")]
     pub markers: ::prost::alloc::vec::Vec<TransactionMarker>,
 }
+/// What a write of a transaction is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WriteKind {
+    /// Records for a partition.
+    Unspecified = 0,
+    /// Delayed records for a partition.
+    Delayed = 1,
+    /// A group's offset for a partition.
+    Offset = 2,
+    /// Offsets of a group whose partitions are not known.
+    Group = 3,
+}
+impl WriteKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WRITE_KIND_UNSPECIFIED",
+            Self::Delayed => "WRITE_KIND_DELAYED",
+            Self::Offset => "WRITE_KIND_OFFSET",
+            Self::Group => "WRITE_KIND_GROUP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WRITE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "WRITE_KIND_DELAYED" => Some(Self::Delayed),
+            "WRITE_KIND_OFFSET" => Some(Self::Offset),
+            "WRITE_KIND_GROUP" => Some(Self::Group),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod transaction_marker_service_client {
     #![allow(
@@ -3291,7 +3418,7 @@ pub mod transaction_marker_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Lets transaction coordinators end transactions in the partitions, on the internal port of the brokers.
+    /// The calls with which servers end transactions in the partitions, on the internal port of the brokers.
     #[derive(Debug, Clone)]
     pub struct TransactionMarkerServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3390,6 +3517,22 @@ pub mod transaction_marker_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Tells another broker how many records a transaction has in a partition. Answered when all in-sync replicas
+        /// have them.
+        pub async fn count_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CountRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountRecordsResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.TransactionMarkerService/CountRecords";
+            let method = GrpcMethod::new("thalweg.internal.v1.TransactionMarkerService", "CountRecords");
+            let codec = crate::unary::Codec::decoding::<super::CountRecordsResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
     }
 }
 /// Generated server implementations.
@@ -3414,8 +3557,17 @@ pub mod transaction_marker_service_server {
             tonic::Response<super::WriteMarkersResponse>,
             tonic::Status,
         >;
+        /// Tells another broker how many records a transaction has in a partition. Answered when all in-sync replicas
+        /// have them.
+        async fn count_records(
+            &self,
+            request: tonic::Request<super::CountRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountRecordsResponse>,
+            tonic::Status,
+        >;
     }
-    /// Lets transaction coordinators end transactions in the partitions, on the internal port of the brokers.
+    /// The calls with which servers end transactions in the partitions, on the internal port of the brokers.
     #[derive(Debug)]
     pub struct TransactionMarkerServiceServer<T> {
         inner: Arc<T>,
@@ -3506,6 +3658,13 @@ pub mod transaction_marker_service_server {
                     );
                     crate::unary::serve(handler, settings, req)
                 }
+                "/thalweg.internal.v1.TransactionMarkerService/CountRecords" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::count_records(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -3585,7 +3744,7 @@ pub struct GroupCall {
     /// The call.
     #[prost(
         oneof = "group_call::Call",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 40"
     )]
     pub call: ::core::option::Option<group_call::Call>,
 }
@@ -3660,6 +3819,9 @@ pub mod group_call {
         /// Gives a group its offsets from the object store. The reply is that of commit_offsets.
         #[prost(message, tag = "33")]
         RestoreOffsets(super::RestoreOffsets),
+        /// Tells what has become of writes of a transaction.
+        #[prost(message, tag = "40")]
+        ReportWrites(super::ReportWrites),
     }
 }
 /// Saved offsets of a group. The coordinator commits those for which the group waits, and ignores the others.
@@ -3714,7 +3876,7 @@ pub struct GroupReply {
     /// The answer.
     #[prost(
         oneof = "group_reply::Reply",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 40, 41"
     )]
     pub reply: ::core::option::Option<group_reply::Reply>,
 }
@@ -3783,6 +3945,12 @@ pub mod group_reply {
         /// The answer of the owner of __schemas.
         #[prost(message, tag = "32")]
         SchemaLog(super::SchemaLogReply),
+        /// The answer to report_writes.
+        #[prost(message, tag = "40")]
+        ReportWrites(super::ReportWritesReply),
+        /// The answer to an end_transaction that has not committed, because writes were refused.
+        #[prost(message, tag = "41")]
+        RefusedWrites(super::RefusedWrites),
     }
 }
 /// The stage at which a mirror has copied offsets.
@@ -5631,6 +5799,9 @@ pub struct FollowPartition {
     /// of the ISR until the partition is followed again.
     #[prost(string, tag = "10")]
     pub paused: ::prost::alloc::string::String,
+    /// The first offset of the follower's log after a crash. Absent: the follower's version does not report it.
+    #[prost(int64, optional, tag = "11")]
+    pub stable_log_start: ::core::option::Option<i64>,
 }
 /// The position of one log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5644,6 +5815,9 @@ pub struct FollowerPosition {
     /// The offset below which all records are on stable storage.
     #[prost(int64, tag = "3")]
     pub flushed: i64,
+    /// As in FollowPartition. Absent: it has not changed.
+    #[prost(int64, optional, tag = "4")]
+    pub stable_log_start: ::core::option::Option<i64>,
 }
 /// A message of a leader.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5664,7 +5838,7 @@ pub struct PartitionNews {
     /// The leader's high watermark.
     #[prost(int64, tag = "2")]
     pub high_watermark: i64,
-    /// The first offset of the leader's log. The follower may delete records below it.
+    /// The first offset of the leader's log. The follower deletes the records below it, and reports when that is stable.
     #[prost(int64, tag = "3")]
     pub log_start_offset: i64,
     /// Why the leader sends no more updates for this slot. The slot is then closed.

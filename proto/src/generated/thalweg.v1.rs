@@ -2513,8 +2513,8 @@ pub struct ProduceStreamRequest {
     #[prost(message, optional, tag = "3")]
     pub trace_context: ::core::option::Option<TraceContext>,
     /// Commits a transaction, as TransactionService.EndTransaction does, but more quickly. Leave `produce`
-    /// unset. First check that every write of the transaction has succeeded: a commit does not know about
-    /// refused records. While the stream has unanswered requests, a commit gets INVALID_REQUEST, and the
+    /// unset. As there, it aborts a transaction with a failed write that no retry has
+    /// replaced. While the stream has unanswered requests, a commit gets INVALID_REQUEST, and the
     /// transaction stays open. If no answer comes, repeat the commit, here or with EndTransaction. A stream that
     /// begins with a commit has ROUTING_ANY_BROKER.
     #[prost(message, optional, tag = "4")]
@@ -5605,8 +5605,8 @@ pub struct NewTopic {
     /// The number of partitions. Default: the cluster's default (1); at most 10,000.
     #[prost(int32, optional, tag = "2")]
     pub partitions: ::core::option::Option<i32>,
-    /// The number of replicas of each partition. Default: the cluster's default (1); at most the number of live
-    /// brokers.
+    /// The number of replicas of each partition. Default: the cluster's default, or else one for each registered broker,
+    /// up to three. At most the number of live brokers.
     #[prost(int32, optional, tag = "3")]
     pub replication_factor: ::core::option::Option<i32>,
     /// Configuration keys that differ from their default. DescribeConfigs lists the keys.
@@ -9675,7 +9675,7 @@ pub struct MemberOptions {
     /// 86,400,000.
     #[prost(uint32, optional, tag = "7")]
     pub max_poll_interval_ms: ::core::option::Option<u32>,
-    /// The start offset of a partition without a committed offset (auto.offset.reset). Default: latest.
+    /// The start offset of a partition without a committed offset (auto.offset.reset). Default: earliest.
     #[prost(enumeration = "OffsetReset", tag = "8")]
     pub offset_reset: i32,
     /// Commits the handled records automatically: at this interval in milliseconds, and before a partition is
@@ -9697,7 +9697,7 @@ pub struct MemberOptions {
     /// The format of the records. Default: plain records.
     #[prost(enumeration = "RecordFormat", tag = "10")]
     pub format: i32,
-    /// Which records are returned. Default: read_uncommitted.
+    /// Which records are returned. Default: read_committed.
     #[prost(enumeration = "IsolationLevel", tag = "11")]
     pub isolation_level: i32,
 }
@@ -10179,7 +10179,9 @@ pub struct OffsetToCommit {
     /// The next offset to read.
     #[prost(int64, tag = "3")]
     pub offset: i64,
-    /// The leader epoch of the last record that was read; absent: not known.
+    /// The leader epoch of the last record that was read: `last_leader_epoch` of its data. With it, the group reads
+    /// the records that replace lost ones after an unclean election. Absent: the broker asks the partition's leader
+    /// for its present epoch.
     #[prost(int32, optional, tag = "4")]
     pub leader_epoch: ::core::option::Option<i32>,
     /// Free text of the caller. At most 4,096 bytes.
@@ -10283,7 +10285,8 @@ pub struct CommittedOffset {
     /// The next offset to read.
     #[prost(int64, tag = "3")]
     pub offset: i64,
-    /// The leader epoch of the last record that was read; absent: not known.
+    /// The leader epoch that was committed with the offset, or else that of the partition at that time. Send it as
+    /// `last_leader_epoch` of the first read. Absent: not known yet.
     #[prost(int32, optional, tag = "4")]
     pub leader_epoch: ::core::option::Option<i32>,
     /// The text that was committed with the offset.
@@ -10632,7 +10635,7 @@ pub struct ResetResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum OffsetReset {
-    /// Not set: the same as OFFSET_RESET_LATEST.
+    /// Not set: the same as OFFSET_RESET_EARLIEST.
     Unspecified = 0,
     /// At the end: only records that are written after that. With Subscribe and Poll, the broker commits this
     /// offset at once, so that a member that reconnects skips nothing.
@@ -13609,6 +13612,10 @@ pub mod transaction_service_client {
     ///    these calls begins the transaction.
     /// 3. EndTransaction commits or aborts. The answer has the producer id and epoch for the next transaction.
     ///
+    /// A write that has failed must be repeated with success before the commit. Otherwise the commit aborts the
+    /// transaction. Records are replaced by as many records with the same sequences, and an offset by any offset for
+    /// its partition. A caller that sends the header `thalweg-item-errors: in-response` must ensure this itself.
+    ///
     /// Each call may be repeated with the same values if its answer was lost. Readers with
     /// ISOLATION_LEVEL_READ_COMMITTED get the records of committed transactions only. What to do after an error:
     /// - retriable errors, such as CONCURRENT_TRANSACTIONS: repeat the call;
@@ -13716,8 +13723,8 @@ pub mod transaction_service_client {
         /// afterwards. A transaction without records and offsets can be committed too. A repeated commit succeeds
         /// also after a later InitProducer; go on with the producer id and epoch of that InitProducer then.
         /// Errors: INVALID_TRANSACTION_STATE (the transaction has the other outcome), TRANSACTION_ABORTED (by an
-        /// operator, or because one of its topics was deleted and created again), TRANSACTION_TIMED_OUT,
-        /// PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
+        /// operator, because a write has failed, or because one of its topics was deleted and created again),
+        /// TRANSACTION_TIMED_OUT, PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::EndTransactionRequest>,
@@ -13840,8 +13847,8 @@ pub mod transaction_service_server {
         /// afterwards. A transaction without records and offsets can be committed too. A repeated commit succeeds
         /// also after a later InitProducer; go on with the producer id and epoch of that InitProducer then.
         /// Errors: INVALID_TRANSACTION_STATE (the transaction has the other outcome), TRANSACTION_ABORTED (by an
-        /// operator, or because one of its topics was deleted and created again), TRANSACTION_TIMED_OUT,
-        /// PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
+        /// operator, because a write has failed, or because one of its topics was deleted and created again),
+        /// TRANSACTION_TIMED_OUT, PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
         async fn end_transaction(
             &self,
             request: tonic::Request<super::EndTransactionRequest>,
@@ -13901,6 +13908,10 @@ pub mod transaction_service_server {
     /// 2. Produce with the transactional_id writes records, and AddOffsets commits consumer offsets. The first of
     ///    these calls begins the transaction.
     /// 3. EndTransaction commits or aborts. The answer has the producer id and epoch for the next transaction.
+    ///
+    /// A write that has failed must be repeated with success before the commit. Otherwise the commit aborts the
+    /// transaction. Records are replaced by as many records with the same sequences, and an offset by any offset for
+    /// its partition. A caller that sends the header `thalweg-item-errors: in-response` must ensure this itself.
     ///
     /// Each call may be repeated with the same values if its answer was lost. Readers with
     /// ISOLATION_LEVEL_READ_COMMITTED get the records of committed transactions only. What to do after an error:

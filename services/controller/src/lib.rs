@@ -198,7 +198,8 @@ impl Controller {
                         on_demand.clone(),
                         serving.clone(),
                     )
-                    .with_offsets_topic_replicas(config.offsets_topic_replication_factor),
+                    .with_offsets_topic_replicas(config.offsets_topic_replication_factor)
+                    .with_old_data(config.cluster_id.is_some()),
                 )
                 // A broker's report names all partitions that the broker has.
                 .max_decoding_message_size(router::MAX_ANSWER_BYTES),

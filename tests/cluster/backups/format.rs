@@ -16,8 +16,8 @@ fn a_backup_of_the_first_format_is_restored() {
     assert!(dev.ok("topic describe plain").contains("retention.ms"));
     assert!(read(&dev, "state -f %k=%s,").ends_with("b=2,a=3,"));
     assert_eq!(read(&dev, "ids -f %o=%s"), "1=kept");
-    assert_eq!(read(&dev, "txn"), "committed\nopen\n");
-    assert_eq!(read(&dev, "txn --isolation read_committed"), "committed\n");
+    assert_eq!(read(&dev, "txn --isolation read_uncommitted"), "committed\nopen\n");
+    assert_eq!(read(&dev, "txn"), "committed\n");
     assert_eq!(read(&dev, "typed --decode"), "\"text\"\n");
     assert_eq!(
         dev.ok("consume plain --group readers --auto-offset-reset latest --until-end"),

@@ -1,7 +1,7 @@
 //! Requests for topics that do not exist, already exist, or have invalid settings.
 
 use super::canary::Canary;
-use crate::harness::{Api, Dev, batch, refused, within};
+use crate::harness::{Api, Dev, batch, refused, with_item_results, within};
 use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
 use tonic::Code;
@@ -42,8 +42,10 @@ async fn unknown_topics_and_partitions_are_not_found() {
         // A request for this and an existing partition has a separate result for each.
         let there = v1::ListOffsetsPartition { topic: "t".into(), partition: 0, ..asked.clone() };
         let request = v1::ListOffsetsRequest { partitions: vec![asked, there], ..Default::default() };
-        let answer =
-            within("ListOffsets", api.consumer.clone().list_offsets(request)).await.unwrap().into_inner();
+        let answer = within("ListOffsets", api.consumer.clone().list_offsets(with_item_results(request)))
+            .await
+            .unwrap()
+            .into_inner();
         assert_eq!(answer.results[0].error.as_ref().map(|error| error.code), Some(reason as i32));
         assert_eq!((&answer.results[1].error, answer.results[1].offset), (&None, 0));
     }
@@ -156,7 +158,10 @@ async fn duplicate_names_are_refused() {
     let named = |name: &str| v1::NewTopic { name: name.into(), ..Default::default() };
     let topics = vec![named("t"), named("fresh"), named("a/b")];
     let request = v1::CreateTopicsRequest { topics, validate_only: false };
-    let answer = within("CreateTopics", api.admin.clone().create_topics(request)).await.unwrap().into_inner();
+    let answer = within("CreateTopics", api.admin.clone().create_topics(with_item_results(request)))
+        .await
+        .unwrap()
+        .into_inner();
     let codes: Vec<i32> =
         answer.results.iter().map(|result| result.error.as_ref().map_or(0, |error| error.code)).collect();
     assert_eq!(codes, [ErrorCode::TopicAlreadyExists as i32, 0, ErrorCode::InvalidTopicName as i32]);

@@ -12,6 +12,7 @@ mod dev;
 mod failure;
 mod folders;
 mod groups;
+mod item_results;
 mod lines;
 mod logs;
 mod member;
@@ -38,6 +39,7 @@ pub use continuous_producer::{Acknowledged, ContinuousProducer, Pace, Reading, r
 pub use dev::Dev;
 pub use folders::copy_folder;
 pub use groups::{OffsetWatch, assigned, await_group, await_sizes, group_json, owners};
+pub use item_results::with_item_results;
 pub use lines::{Consumed, Sent, consumed, count_each, dump_format, log_like_files, split_lines};
 pub use logs::{dump_verify_all, log_files, partition_dir, segments};
 pub use member::Member;

@@ -582,7 +582,7 @@ async fn errors_of_many_partitions_arrive_together() {
     let partitions: Vec<_> = (0..100).map(|index| partition("t", index, 77)).collect();
     let routing = v1::Routing::LeaderOnly as i32;
     let request = v1::FetchRequest { partitions, max_wait_ms: Some(0), routing, ..Default::default() };
-    let answer = cluster.consumer().fetch(request).await.unwrap().into_inner();
+    let answer = cluster.consumer().fetch(with_item_results(request)).await.unwrap().into_inner();
     let out_of_range = |data: &v1::PartitionData| {
         data.error.as_ref().is_some_and(|error| error.code() == v1::ErrorCode::OffsetOutOfRange)
     };

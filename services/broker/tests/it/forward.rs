@@ -74,7 +74,12 @@ async fn an_error_from_one_leader_does_not_hide_the_other_results() {
     brokers.topic("t", &[&[0], &[1]]).await;
     brokers.members[&1].storage.sim.set_capacity(Some(brokers.members[&1].storage.sim.used_bytes()));
     let large: Vec<_> = (0..20).map(|n| record(Some(&format!("k{n}")), &"x".repeat(40_000))).collect();
-    let answer = brokers.produce(0, produce_records("t", None, large)).await.unwrap();
+    let answer = brokers
+        .producer(0)
+        .produce(with_item_results(produce_records("t", None, large)))
+        .await
+        .unwrap()
+        .into_inner();
     let failed: Vec<_> = answer.results.iter().map(|r| (r.partition, r.error.is_some())).collect();
     assert!(failed.contains(&(0, false)) && failed.contains(&(1, true)), "{failed:?}");
     assert!(answer.positions.iter().all(|at| (at.offset < 0) == (at.partition == 1)));
@@ -277,7 +282,7 @@ async fn a_fetch_reads_from_several_leaders() {
     let wanted = |partition| v1::FetchPartition { topic: "t".into(), partition, ..Default::default() };
     let request = |partitions: Vec<_>| v1::FetchRequest { partitions, ..Default::default() };
     let all = request(vec![wanted(2), wanted(0), wanted(1), wanted(9)]);
-    let answer = brokers.consumer(1).fetch(all).await.unwrap().into_inner();
+    let answer = brokers.consumer(1).fetch(with_item_results(all)).await.unwrap().into_inner();
     let mut found: Vec<_> = answer.partitions.iter().map(|p| (p.partition, p.next_offset)).collect();
     found.sort_unstable();
     assert_eq!(found, [(0, 1), (1, 1), (2, 1), (9, -1)]);
@@ -344,14 +349,16 @@ async fn list_offsets_and_delete_records_keep_the_request_order() {
     let order = [2, 0, 9, 1];
     let wanted = |partition| v1::ListOffsetsPartition { topic: "t".into(), partition, ..Default::default() };
     let request = v1::ListOffsetsRequest { partitions: order.map(wanted).into(), ..Default::default() };
-    let listed = brokers.consumer(1).list_offsets(request).await.unwrap().into_inner().results;
+    let listed =
+        brokers.consumer(1).list_offsets(with_item_results(request)).await.unwrap().into_inner().results;
     let offsets: Vec<_> = listed.iter().map(|result| (result.partition, result.offset)).collect();
     assert_eq!(offsets, [(2, 3), (0, 1), (9, -1), (1, 2)]);
     assert_eq!(listed[2].error.as_ref().unwrap().code, ErrorCode::UnknownPartition as i32);
 
     let cut = |partition| v1::DeleteRecordsPartition { topic: "t".into(), partition, before_offset: -1 };
     let request = v1::DeleteRecordsRequest { partitions: order.map(cut).into(), ..Default::default() };
-    let deleted = brokers.admin(0).delete_records(request).await.unwrap().into_inner().results;
+    let deleted =
+        brokers.admin(0).delete_records(with_item_results(request)).await.unwrap().into_inner().results;
     let starts: Vec<_> = deleted.iter().map(|result| (result.partition, result.log_start_offset)).collect();
     assert_eq!(starts, [(2, 3), (0, 1), (9, -1), (1, 2)]);
     let request = v1::ListOffsetsRequest { partitions: vec![wanted(2)], ..Default::default() };

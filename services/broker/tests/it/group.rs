@@ -174,7 +174,9 @@ async fn each_error_has_its_code() {
     let many = vec![offset(0, 1); 10_001];
     assert_eq!(outcome(commit("a", epoch, many)).await, (E::InvalidRequest, "offsets".into()));
     let elsewhere = v1::OffsetToCommit { topic: "gone".into(), ..offset(0, 1) };
-    let two = call!(cluster, commit_offsets, commit("a", epoch, vec![offset(0, 1), elsewhere])).unwrap();
+    let two =
+        call!(cluster, commit_offsets, with_item_results(commit("a", epoch, vec![offset(0, 1), elsewhere])))
+            .unwrap();
     assert_eq!(two.results[0].error, None, "one that fails does not hide the other");
     assert_eq!(two.results[1].error.as_ref().unwrap().code(), v1::ErrorCode::UnknownTopic);
 

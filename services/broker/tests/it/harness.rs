@@ -12,6 +12,7 @@ use thalweg_core::batch::{BatchBuilder, ProducerStamp};
 use thalweg_core::compression::Compression;
 use thalweg_core::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_partition::storage::Storage;
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
@@ -244,4 +245,11 @@ pub fn metric(broker: &BrokerHandle, name: &str, labels: &[&str]) -> f64 {
         thalweg_runtime::observe::Value::Number(value) => value,
         thalweg_runtime::observe::Value::Histogram(_) => panic!("{name} is a histogram"),
     }
+}
+
+/// A request whose caller reads the result of each item, and so gets no error status for a failed one.
+pub fn with_item_results<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE.parse().unwrap());
+    request
 }

@@ -141,7 +141,12 @@ async fn one_bad_partition_of_several_does_not_fail_the_others() {
         keys.into_iter().find(|key| on(key) == partition).unwrap()
     };
     let records = vec![record(Some(&key_of(0)), "small"), record(Some(&key_of(1)), &"x".repeat(2000))];
-    let answer = cluster.produce(produce_records("t", None, records)).await.unwrap();
+    let answer = cluster
+        .producer()
+        .produce(with_item_results(produce_records("t", None, records)))
+        .await
+        .unwrap()
+        .into_inner();
     let error = answer.results[1].error.as_ref().unwrap();
     assert_eq!((answer.results[0].base_offset, error.code()), (0, v1::ErrorCode::MessageTooLarge));
     assert_eq!((answer.positions[0].offset, answer.positions[1].offset), (0, -1));
@@ -215,7 +220,7 @@ async fn illegal_fetches_name_their_field() {
     // With several partitions, each has its own error.
     let unknown = v1::FetchPartition { topic: "no".into(), ..Default::default() };
     let request = v1::FetchRequest { partitions: vec![wanted(0), unknown], ..good };
-    let answer = cluster.consumer().fetch(request).await.unwrap().into_inner();
+    let answer = cluster.consumer().fetch(with_item_results(request)).await.unwrap().into_inner();
     assert_eq!(answer.partitions[0].error.as_ref().unwrap().code(), v1::ErrorCode::UnknownTopic);
 }
 

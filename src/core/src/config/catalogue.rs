@@ -244,10 +244,10 @@ catalogue! {
         "How long records are kept after they were written, regardless of their timestamps. A segment is deleted when its last record reaches this age.";
     "retention.queues" Kind::Queues, None, "",
         Queues(ids) => config { config.retention_queues = ids },
-        "The queues for which retention waits. A record stays beyond retention.ms and retention.bytes until each of them has accepted it, copied it to its dead-letter topic, or discarded it. Not for compacted topics.";
+        "Queues that do not read the topic yet, and for which retention waits nevertheless. It always waits for the queues that read the topic. Not for compacted topics.";
     "retention.queues.max.bytes" at_least(1), Bytes, "10737418240",
         Int(number) => config { config.retention_queues_max_bytes = number as u64 },
-        "The maximum size of the expired records that a partition keeps for retention.queues. When it is exceeded, the oldest segments are deleted, and their jobs count as expired.";
+        "The maximum size of the expired records that a partition keeps for queues that have not finished them. When it is exceeded, the oldest segments are deleted, and their jobs count as expired.";
     "schema.validation.formats" Kind::Bool, None, "false",
         Bool(flag) => config { config.schema_validation_formats = flag },
         "Whether full validation also checks the keyword \"format\" of a JSON Schema.";

@@ -192,7 +192,7 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`. Default 7 days.
     pub retention_ms: Option<i64>,
-    /// `retention.queues`: the queues for which retention waits. Default: none.
+    /// `retention.queues`: the queues for which retention waits before they read the topic. Default: none.
     pub retention_queues: Vec<GroupId>,
     /// `retention.queues.max.bytes`. Default 10 GiB.
     pub retention_queues_max_bytes: u64,

@@ -5,7 +5,7 @@ use thalweg_core::metadata::command::{
     AlterTopicConfig, BrokerRef, CreatePartitions, CreateTopic, DeleteTopic, DrainBroker, PartitionMove,
     PlacementSpec, ReassignPartitions, TopicRef,
 };
-use thalweg_core::metadata::{Command, Refusal, Response};
+use thalweg_core::metadata::{Command, Refusal, Response, dry_run};
 use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_proto::v1::admin_service_server::AdminService;
 use thalweg_proto::{ApiError, v1};
@@ -55,12 +55,18 @@ impl AdminService for FakeController {
         request: Request<v1::CreatePartitionsRequest>,
     ) -> Result<Answer<v1::CreatePartitionsResponse>, Status> {
         let request = request.into_inner();
-        let (metadata_version, _) = self.answer(Command::CreatePartitions(CreatePartitions {
+        let command = Command::CreatePartitions(CreatePartitions {
             name: TopicName::new(&request.topic).unwrap(),
             new_total: request.total_partitions,
             assignments: None,
             seed: 0,
-        }))?;
+        });
+        let metadata_version = if request.validate_only {
+            dry_run(&self.image(), &command).map_err(ApiError::from)?;
+            self.image().version().get()
+        } else {
+            self.answer(command)?.0
+        };
         let topic = Some(v1::Topic { name: request.topic, ..Default::default() });
         Ok(Answer::new(v1::CreatePartitionsResponse { topic, metadata_version, warnings: Vec::new() }))
     }

@@ -19,7 +19,7 @@ async fn ids_of_all_coordinators_are_listed_and_described() {
     let describe = async |ids: &[&str]| {
         let transactional_ids = ids.iter().map(|id| (*id).to_owned()).collect();
         let request = v1::DescribeTransactionsRequest { transactional_ids };
-        within(setup.service().describe_transactions(request)).await
+        within(setup.service().describe_transactions(with_item_results(request))).await
     };
     let described = describe(&["one", "nobody"]).await.unwrap().transactions;
     assert_eq!(

@@ -39,12 +39,12 @@ async fn a_partition_without_a_leader_does_not_fail_a_listing_of_several() {
     let request =
         v1::DescribeProducersRequest { partitions: (0..3).map(wanted).collect(), ..Default::default() };
     let mut transactions = TransactionServiceClient::new(channel.clone());
-    let producers = within(transactions.describe_producers(request));
+    let producers = within(transactions.describe_producers(with_item_results(request)));
 
     let wanted = |partition| v1::ListOffsetsPartition { topic: "t".into(), partition, ..Default::default() };
     let request = v1::ListOffsetsRequest { partitions: (0..3).map(wanted).collect(), ..Default::default() };
     let mut consumer = brokers.consumer(0);
-    let offsets = within(consumer.list_offsets(request));
+    let offsets = within(consumer.list_offsets(with_item_results(request)));
 
     let request = v1::ResetOffsetsRequest {
         kind: 0,
@@ -54,7 +54,8 @@ async fn a_partition_without_a_leader_does_not_fail_a_listing_of_several() {
         dry_run: true,
     };
     let mut groups = GroupServiceClient::new(channel.clone());
-    let (producers, offsets, reset) = tokio::join!(producers, offsets, within(groups.reset_offsets(request)));
+    let (producers, offsets, reset) =
+        tokio::join!(producers, offsets, within(groups.reset_offsets(with_item_results(request))));
     let failed: [Vec<bool>; 3] = [
         producers.unwrap().partitions.iter().map(|one| one.error.is_some()).collect(),
         offsets.unwrap().results.iter().map(|one| one.error.is_some()).collect(),

@@ -386,7 +386,7 @@ async fn a_reset_stops_before_an_open_transaction_or_says_that_it_splits_it() {
     let at = |spec: v1::OffsetSpec| {
         To::Position(v1::ListOffsetsPartition {
             spec: spec as i32,
-            timestamp_ms: i64::MAX,
+            timestamp_ms: if spec == v1::OffsetSpec::Timestamp { i64::MAX } else { 0 },
             ..Default::default()
         })
     };
