@@ -6,6 +6,7 @@ use crate::harness::{Api, batch, fetch_request};
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, Full};
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::{ApiError, v1};
 use thalweg_tests::kafka;
 use tokio::io::AsyncWriteExt;
@@ -140,7 +141,9 @@ impl Server {
                 let mut fetch = fetch_request("small", 0, 0);
                 fetch.partitions.extend(fetch_request("missing", 0, 0).partitions);
                 let mut api = Api::connect(&self.secured.dev).await;
-                let answer = api.consumer.fetch(with_token(&self.token, fetch)).await;
+                let mut request = with_token(&self.token, fetch);
+                request.metadata_mut().insert(ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE.parse().unwrap());
+                let answer = api.consumer.fetch(request).await;
                 answer.map_or_else(|status| status.code() as i32, |_| 0).to_string()
             }
             Other::FetchStream => self.assign_hidden_topic().await,
