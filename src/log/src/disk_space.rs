@@ -10,6 +10,9 @@
 //! checkpoints. Other users of the disk, such as a controller, can continue too. Other programs may also fill
 //! the part that records leave free. Then the reserve file still provides the space that a start or a
 //! shutdown needs.
+//!
+//! The records of coordinators may use a little of the free part. A coordinator must write before it serves, and
+//! retention needs its answer to free the disk (ADR 58).
 
 use crate::committer::Callback;
 use crate::storage::{LogFile, OpenMode, Storage};
@@ -23,6 +26,8 @@ use std::sync::{Arc, OnceLock};
 const KEPT_PART: u64 = 16;
 /// The most bytes that stay free of records.
 const MAX_KEPT_BYTES: u64 = 64 << 20;
+/// The part of these bytes that coordinators may use on a full disk: 1 / `SPARE_PART`.
+const SPARE_PART: u64 = 8;
 /// The part of the disk that the reserve file uses: 1 / `RESERVE_PART`.
 const RESERVE_PART: u64 = 64;
 /// The largest reserve file in bytes.
@@ -51,6 +56,8 @@ pub struct DiskSpaceState {
     pub available_bytes: Option<u64>,
     /// Bytes that stay free of records.
     pub kept_bytes: u64,
+    /// How many of them the records of coordinators may still use.
+    pub spare_bytes: u64,
     /// How many writes were refused because of too little space.
     pub refusals: u64,
 }
@@ -63,6 +70,8 @@ pub(crate) struct DiskSpace {
     capacity: u64,
     /// Bytes that records may use before the free space is read again.
     left: AtomicI64,
+    /// Bytes that coordinators have asked for since the disk is full.
+    spare_taken: AtomicU64,
     /// Whether there is enough space that segments may reserve some in advance.
     is_ample: AtomicBool,
     refusals: AtomicU64,
@@ -114,6 +123,7 @@ impl DiskSpace {
             storage,
             dir: dir.to_owned(),
             left: AtomicI64::new(0),
+            spare_taken: AtomicU64::new(0),
             is_ample: AtomicBool::new(true),
             refusals: AtomicU64::new(0),
             callback: OnceLock::new(),
@@ -152,11 +162,24 @@ impl DiskSpace {
             let message = format!("{available} bytes are left, and records leave {kept} free");
             return Err(io::Error::new(io::ErrorKind::StorageFull, message));
         };
+        self.spare_taken.store(0, Ordering::Relaxed);
         // Use only a small part of the free space, because other programs write to the disk too.
         let next = (free / 8).min(ASK_AFTER_BYTES);
         self.left.store(i64::try_from(next).unwrap_or(i64::MAX), Ordering::Relaxed);
         self.is_ample.store(next == ASK_AFTER_BYTES, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Takes space for a coordinator's records after [`take`](Self::take) has refused them. Returns whether there
+    /// is some.
+    pub fn take_spare(&self, len: u64) -> bool {
+        let has_room = len <= self.spare();
+        self.spare_taken.fetch_add(len, Ordering::Relaxed);
+        has_room
+    }
+
+    fn spare(&self) -> u64 {
+        (self.kept() / SPARE_PART).saturating_sub(self.spare_taken.load(Ordering::Relaxed))
     }
 
     /// Whether `len` bytes of records fit, with a margin for the next ones.
@@ -189,6 +212,7 @@ impl DiskSpace {
             path: self.dir.clone(),
             available_bytes: self.storage.available_bytes(&self.dir).ok(),
             kept_bytes: self.kept(),
+            spare_bytes: self.spare(),
             refusals: self.refusals.load(Ordering::Relaxed),
         }
     }
@@ -261,6 +285,17 @@ mod tests {
         disk.create_dir_all(Path::new("/d")).unwrap();
         let disk_space = DiskSpace::new(Arc::clone(&disk) as Arc<dyn Storage>, Path::new("/d"));
         (disk, disk_space)
+    }
+
+    #[test]
+    fn coordinators_get_a_little_space_each_time_the_disk_is_full() {
+        let (disk, disk_space) = small_disk(1 << 20);
+        assert!(disk_space.take(1).is_err());
+        assert!(disk_space.take_spare(512 << 10));
+        assert!(!disk_space.take_spare(1));
+        disk.1.store(10 << 20, Ordering::Relaxed);
+        disk_space.take(1).unwrap();
+        assert_eq!(disk_space.state().spare_bytes, 512 << 10);
     }
 
     #[test]

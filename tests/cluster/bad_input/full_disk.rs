@@ -88,6 +88,32 @@ fn a_full_disk_is_freed_by_deleting_a_topic() {
     assert_eq!(first.text(), "before\n");
 }
 
+/// Retention asks the coordinator, which must write to the same disk before it answers.
+#[test]
+#[ignore = "needs root, to mount a small disk"]
+fn a_full_disk_is_freed_by_retention_after_a_restart() {
+    let mount_point = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(mount_point.path());
+    let mut dev = Dev::start_with(tempfile::tempdir().unwrap(), disk.path().join("data"));
+    dev.cli(&["topic", "create", "large", "--config", "compression.type=uncompressed"]).run().ok();
+    let lines = |count: usize| format!("{}\n", "x".repeat(VALUE)).repeat(count);
+    let produce = |dev: &Dev, count| {
+        dev.cli(&["produce", "large", "--delivery-timeout-ms", "5000"]).input(lines(count)).run()
+    };
+    eventually("the disk is full", || produce(&dev, 100).stderr.contains("is full").then_some(()));
+    dev.stop();
+    // Leave less than the part that stays free of records, whatever the stop has freed.
+    let ballast = disk.path().join("ballast");
+    disk.fill();
+    let file = std::fs::File::options().write(true).open(&ballast).unwrap();
+    file.set_len(file.metadata().unwrap().len() - (2 << 20)).unwrap();
+
+    dev.restart();
+    assert!(produce(&dev, 1).stderr.contains("is full"));
+    dev.cli(&["topic", "alter", "large", "--config", "retention.bytes=10MB"]).run().ok();
+    eventually("records are accepted again", || (produce(&dev, 1).code == 0).then_some(()));
+}
+
 /// Appends one record. Adds it to `stored` if it was acknowledged.
 async fn append(api: &Api, value: Vec<u8>, stored: &mut Vec<Vec<u8>>) -> Result<(), ApiError> {
     match api.produce_batch("t", 0, batch(&[&value])).await {

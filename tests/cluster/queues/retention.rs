@@ -148,3 +148,28 @@ fn no_replica_deletes_jobs_while_the_coordinator_is_down() {
     cluster.broker(leader).stop();
     assert_eq!(cluster.cli(&["queue", "work", "q", "jobs", "-n", "1"]).run().ok().text(), "a\n");
 }
+
+#[test]
+#[ignore = "slow"]
+fn jobs_stay_if_their_topic_is_restored_before_the_queues_after_a_loss_of_the_controllers() {
+    let setup = Setup { controllers: 1, brokers: 1, coordinators: 1, ..Setup::default() };
+    let mut cluster = Cluster::start_with(setup);
+    cluster.create_topic("jobs", 1, &["retention.ms=1"]);
+    cluster.cli(&["queue", "configure", "q", "--topic", "jobs"]).run().ok();
+    cluster.cli(&["produce", "jobs"]).input("a\n").run().ok();
+    let cluster_id = cluster.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+    let coordinator = cluster.coordinator_ids()[0];
+    cluster.coordinator(coordinator).kill();
+    cluster.controller(1).stop();
+    std::fs::remove_dir_all(cluster.controller_dir(1)).unwrap();
+    cluster.controller(1).set_flag("--cluster-id", &cluster_id);
+    cluster.controller(1).start();
+    eventually("the topic is restored, and retention waits", || {
+        cluster.cli(&["cluster", "set-aside", "restore", "jobs"]).run();
+        let health = cluster.cli(&["cluster", "health"]).run().text();
+        let is_restored = cluster.cli(&["topic", "describe", "jobs"]).run().code == 0;
+        (is_restored && health.contains("because queues may need them")).then_some(())
+    });
+    cluster.coordinator(coordinator).start();
+    assert_eq!(cluster.cli(&["queue", "work", "q", "jobs", "-n", "1"]).run().ok().text(), "a\n");
+}

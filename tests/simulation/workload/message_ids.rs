@@ -159,7 +159,7 @@ async fn send_all<E>(
         let text = id.0.to_string();
         let headers = [message_id(&text)];
         let value = encode(id, 0);
-        let record = Record::new(ONCE.name).value(&value).headers(&headers).timestamp(Timestamp(1));
+        let record = Record::new(ONCE.name).value(&value).headers(&headers).timestamp(Timestamp(0));
         deliveries.extend(send(record).await.map(|delivery| (delivery, id)));
     }
     let mut acknowledged = Vec::new();

@@ -66,6 +66,13 @@ impl Follower {
         self.send(internal::ReplicateRequest { positions: vec![position], ..Default::default() }).await;
     }
 
+    /// Reports that the log start is on the disk.
+    async fn stored_start(&self, slot: u32, log_end: i64, start: i64) {
+        let position =
+            internal::FollowerPosition { slot, log_end, flushed: log_end, stable_log_start: Some(start) };
+        self.send(internal::ReplicateRequest { positions: vec![position], ..Default::default() }).await;
+    }
+
     async fn next(&mut self) -> Result<internal::PartitionNews, Status> {
         while self.news.is_empty() {
             let message = tokio::time::timeout(TEST_TIMEOUT, self.answers.message()).await.unwrap()?;
@@ -651,7 +658,7 @@ async fn a_follower_that_stays_behind_leaves_the_isr() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn catalogue_17_the_log_start_never_passes_the_high_watermark() {
     let (cluster, mut follower) = five_records_followed().await;
-    follower.position(0, 3).await;
+    follower.stored_start(0, 3, 0).await;
     follower.until_high_watermark(3).await;
     let delete = |before_offset| {
         let wanted = v1::DeleteRecordsPartition { topic: "t".into(), partition: 0, before_offset };
@@ -660,8 +667,11 @@ async fn catalogue_17_the_log_start_never_passes_the_high_watermark() {
         async move { admin.delete_records(request).await.map_err(|status| api_error(&status)) }
     };
     assert_eq!(code(delete(4).await), ErrorCode::OffsetOutOfRange);
-    delete(-1).await.unwrap();
-    assert_eq!(partition(&cluster).log().log_start_offset().get(), 3);
+    let trim = tokio::spawn(delete(-1));
     // The follower learns the new log start offset without another append.
     while follower.next().await.unwrap().log_start_offset < 3 {}
+    assert_eq!(partition(&cluster).log().log_start_offset().get(), 3);
+    assert!(!trim.is_finished(), "the follower has not stored the start");
+    follower.stored_start(0, 3, 3).await;
+    trim.await.unwrap().unwrap();
 }

@@ -178,8 +178,7 @@ impl HeldRetention {
     /// The queues that read a topic. An empty name stands for any topic.
     async fn list_queues(&self, topic: &str) -> Listed {
         let mut queues = BTreeSet::new();
-        // The cluster has never had a coordinator.
-        if self.local.engine.metadata.image().topic(OFFSETS_TOPIC).is_none() {
+        if !self.may_have_queues().await? {
             return Ok(queues);
         }
         let kinds = vec![v1::GroupKind::Queue.into()];
@@ -195,6 +194,16 @@ impl HeldRetention {
             }
         }
         Ok(queues)
+    }
+
+    /// Whether the cluster has ever had a coordinator.
+    async fn may_have_queues(&self) -> Result<bool, ApiError> {
+        let image = self.local.engine.metadata.snapshot();
+        // After a loss of the controllers, a topic can be restored before the state of its queues.
+        if image.was_recovered() {
+            return self.local.has_internal_topic(OFFSETS_TOPIC).await;
+        }
+        Ok(image.topic(OFFSETS_TOPIC).is_some())
     }
 
     async fn ask(&self, queue: GroupId, topic: &TopicImage) -> QueueNeeds {
@@ -225,8 +234,10 @@ impl HeldRetention {
         let error = all_queues.as_ref().err()?;
         let subject = "retention".to_owned();
         let message = format!("expired records are kept, because queues may need them: {}", error.message);
-        let remedy =
-            format!("start a coordinator, and check that all partitions of {OFFSETS_TOPIC} have a leader");
+        let remedy = format!(
+            "start a coordinator, and check that all partitions of {OFFSETS_TOPIC} have a leader; \
+             or lower a topic's retention.queues.max.bytes, which can delete unfinished jobs"
+        );
         self.local.engine.problems.set(ProblemKind::HeldRetention, &subject, message, remedy);
         Some(subject)
     }

@@ -17,6 +17,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
+use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -306,6 +307,11 @@ impl Log {
         }
     }
 
+    /// Whether the log takes some more records on a full disk, because retention needs its coordinator.
+    pub fn may_use_spare_space(&self) -> bool {
+        self.topic_partition().topic.as_str() == OFFSETS_TOPIC
+    }
+
     /// Writes at the end of the active segment. Removes what a failed write left. If that fails too, the log
     /// accepts no more appends.
     fn write(
@@ -316,7 +322,11 @@ impl Log {
         len: u64,
     ) -> Result<(), StorageError> {
         let disk_space = &self.volume.disk_space;
-        self.volume.take_space(len).map_err(|err| self.disk_full_error(segment, err))?;
+        if let Err(err) = self.volume.take_space(len)
+            && !(self.may_use_spare_space() && disk_space.take_spare(len))
+        {
+            return Err(self.disk_full_error(segment, err));
+        }
         // A reservation can wait for the disk, which may be busy with cached writes. See `next_segment.rs`.
         if disk_space.is_ample() && !config.write_caching {
             segment.reserve_for(len, config);

@@ -79,7 +79,7 @@ pub async fn watch(engine: Arc<Engine>) -> Result<(), JoinError> {
             let disk = disks.entry(room.path.clone()).or_default();
             let was_full = disk.is_full;
             if disk.update(&room, Instant::now()) {
-                handle_full_disk(&engine, &room.path).await?;
+                handle_full_disk(&engine, &room).await?;
             } else if was_full {
                 handle_free_space(&engine, &room.path);
             }
@@ -89,16 +89,23 @@ pub async fn watch(engine: Arc<Engine>) -> Result<(), JoinError> {
 
 /// Call this after each check that finds the disk full: meanwhile, other replicas may be able to lead, and
 /// more data may be deleted.
-async fn handle_full_disk(engine: &Arc<Engine>, dir: &Path) -> Result<(), JoinError> {
+async fn handle_full_disk(engine: &Arc<Engine>, room: &DiskSpaceState) -> Result<(), JoinError> {
+    let dir = room.path.as_path();
     let why = Arc::new(format!("the disk of broker {} is full, at {}", engine.me, dir.display()));
     engine.problems.set(
         ProblemKind::FullDisk,
         &dir.to_string_lossy(),
         format!("the disk at {} is full, so the broker accepts no records there", dir.display()),
-        "delete a topic, or keep less of one (thalweg topic alter TOPIC --config retention.bytes=N), or enlarge the disk",
+        "delete a topic, or keep less of one (thalweg topic alter TOPIC --config retention.bytes=N; if queues hold \
+         its records, also retention.queues.max.bytes=N), or enlarge the disk",
     );
     for partition in engine.replicas.served() {
-        if partition.log().data_dir() == dir {
+        if partition.log().data_dir() != dir {
+            continue;
+        }
+        if partition.log().may_use_spare_space() && has_spare_space(room) {
+            engine.replicas.pause(&partition, None);
+        } else {
             engine.replicas.pause(&partition, Some(&why));
             engine.hand_overs.request(&partition, HandOverReason::FullDisk);
         }
@@ -109,6 +116,13 @@ async fn handle_full_disk(engine: &Arc<Engine>, dir: &Path) -> Result<(), JoinEr
     }
     let (logs, dir, now) = (Arc::clone(engine.replicas.logs()), dir.to_owned(), engine.clock.latest());
     blocking::run(move || logs.free_disk_space(&dir, now)).await
+}
+
+/// Whether a full disk still takes the records of coordinators. Not if it has refused a write although it seems to have
+/// space.
+fn has_spare_space(room: &DiskSpaceState) -> bool {
+    let is_nearly_full = |available| (MIN_ROOM..2 * room.kept_bytes).contains(&available);
+    room.spare_bytes > 0 && room.available_bytes.is_some_and(is_nearly_full)
 }
 
 fn handle_free_space(engine: &Engine, dir: &Path) {
@@ -127,7 +141,13 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn room(available: u64, refusals: u64) -> DiskSpaceState {
-        DiskSpaceState { path: "/d".into(), available_bytes: Some(available), kept_bytes: 4 * MIB, refusals }
+        DiskSpaceState {
+            path: "/d".into(),
+            available_bytes: Some(available),
+            kept_bytes: 4 * MIB,
+            spare_bytes: 0,
+            refusals,
+        }
     }
 
     #[test]
