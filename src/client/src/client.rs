@@ -10,13 +10,17 @@ use crate::trace::Tracing;
 use crate::{ClientConfig, ClientError, ConfigError, proto};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_proto::ApiError;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout_at};
 
 /// The largest answer to a control call, in bytes.
 pub(crate) const MAX_CONTROL_MESSAGE: usize = 64 << 20;
+/// How long the client looks for a broker with current metadata. It is a small part of a producer's lease.
+const OTHER_BROKERS_LIMIT: Duration = Duration::from_millis(500);
 
 /// A connection to a Thalweg cluster, and the factory of everything else in this crate.
 ///
@@ -181,6 +185,30 @@ impl Client {
 
     /// Fetches a topic's metadata from a broker.
     pub(crate) async fn refresh(&self, topic: &str) -> Result<Arc<TopicMetadata>, ClientError> {
+        Ok(self.fetch_metadata(topic).await?.0)
+    }
+
+    /// Like [`refresh`](Self::refresh), but asks the other brokers too if one lags behind or has lost the
+    /// controllers. Accepts such metadata if no broker has better within [`OTHER_BROKERS_LIMIT`], because an outage
+    /// of the controllers must not stop writes.
+    pub(crate) async fn refresh_current(&self, topic: &str) -> Result<Arc<TopicMetadata>, ClientError> {
+        let (mut metadata, mut is_current) = self.fetch_metadata(topic).await?;
+        let deadline = Instant::now() + OTHER_BROKERS_LIMIT;
+        for _ in 1..self.endpoints().len() {
+            if is_current {
+                break;
+            }
+            let Ok(fetched) = timeout_at(deadline, self.fetch_metadata(topic)).await else {
+                self.rotate_endpoints();
+                break;
+            };
+            (metadata, is_current) = fetched?;
+        }
+        Ok(metadata)
+    }
+
+    /// Also returns whether the broker's metadata is current. If not, the next call asks another broker.
+    async fn fetch_metadata(&self, topic: &str) -> Result<(Arc<TopicMetadata>, bool), ClientError> {
         let request = proto::MetadataRequest { topics: vec![topic.to_owned()] };
         let answer = self
             .call_quick(|channel| {
@@ -210,11 +238,12 @@ impl Client {
             (None, None) => return Err(ClientError::Protocol("a topic has neither metadata nor an error")),
         };
         let learned = self.inner.metadata.learn_topic(topic, found, version);
-        if learned.is_ignored || version.maybe_outdated {
-            // The next call asks another broker.
+        let is_current = !learned.is_ignored && !version.maybe_outdated;
+        if !is_current {
             self.rotate_endpoints();
         }
-        learned.topic.ok_or_else(|| error.unwrap_or_else(|| unknown_topic(topic)).into())
+        let metadata = learned.topic.ok_or_else(|| error.unwrap_or_else(|| unknown_topic(topic)))?;
+        Ok((metadata, is_current))
     }
 
     /// Returns the leader of a partition. Fetches the metadata if the cache names no leader.

@@ -110,7 +110,6 @@ mod raw;
 mod reader;
 mod setters;
 pub mod testing;
-mod timestamps;
 pub mod trace;
 mod transaction;
 

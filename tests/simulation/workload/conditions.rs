@@ -39,7 +39,7 @@ pub(super) fn note(run_state: &RunState, value: Value, known: Known) {
 }
 
 pub(super) fn record(bytes: &[u8]) -> Record<'_> {
-    Record::new(COUNTER.name).value(bytes).timestamp(Timestamp(1))
+    Record::new(COUNTER.name).value(bytes).timestamp(Timestamp(0))
 }
 
 /// Writes in each round, with the SDK or with a `write_id`, until the run must finish.

@@ -105,7 +105,7 @@ fn note(run_state: &RunState, value: Value, known: Known) {
 
 /// A record that also a broker with a wrong clock accepts.
 fn record(partition: i32, bytes: &[u8]) -> Record<'_> {
-    Record::new(LATER.name).partition(partition).value(bytes).timestamp(Timestamp(1))
+    Record::new(LATER.name).partition(partition).value(bytes).timestamp(Timestamp(0))
 }
 
 /// Sends a few records with the same time or delay, again and again, and cancels or reschedules some.

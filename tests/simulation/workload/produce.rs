@@ -46,6 +46,7 @@ async fn one_life(
         request_timeout: Duration::from_secs(8),
         delivery_timeout: DELIVERY_TIMEOUT,
         max_block: Duration::from_secs(5),
+        check_timestamps: false,
         ..ProducerConfig::default()
     };
     let producer = client.producer(config).await.map_err(|error| error.to_string())?;

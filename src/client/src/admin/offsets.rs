@@ -3,13 +3,13 @@
 use super::{Admin, admin};
 use crate::client::MAX_CONTROL_MESSAGE;
 use crate::proto::consumer_service_client::ConsumerServiceClient;
-use crate::timestamps::refuse_seconds;
 use crate::{Client, ClientError, Isolation, Start, proto};
 use bytes::Bytes;
 use std::future::Future;
 use std::ops::Range;
 use thalweg_core::backoff::Backoff;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
+use thalweg_core::units::check_epoch_millis;
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
@@ -267,7 +267,7 @@ async fn list_offset(
     isolation: Isolation,
 ) -> Result<proto::ListOffsetsResult, ClientError> {
     if spec == proto::OffsetSpec::Timestamp {
-        refuse_seconds(Timestamp(timestamp_ms)).map_err(|why| ApiError::invalid("timestamp_ms", why))?;
+        check_epoch_millis(timestamp_ms).map_err(|why| ApiError::invalid("timestamp_ms", why.to_string()))?;
     }
     let min_leader_epoch = client.cache().leader_epoch(topic, partition).map(LeaderEpoch::get);
     let request = proto::ListOffsetsRequest {

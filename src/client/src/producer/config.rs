@@ -92,7 +92,7 @@ pub struct ProducerConfig {
     /// Called for each record before it is sent, and for each outcome, in this order (`interceptor.classes`).
     /// Default none. With interceptors, each record is copied once more.
     pub interceptors: Vec<Arc<dyn ProducerInterceptor>>,
-    /// Whether a record is refused if its timestamp can only be meant as seconds. Turn this off to copy records
+    /// Whether a record is refused if its timestamp counts seconds, or another wrong unit. Turn this off to copy records
     /// exactly. Default true.
     pub check_timestamps: bool,
 }

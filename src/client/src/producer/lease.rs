@@ -116,7 +116,7 @@ impl Shared {
     /// Fetches a topic's metadata, and extends its lease.
     pub(super) async fn refresh(&self, topic: &str) -> Result<(), ClientError> {
         let requested = Instant::now();
-        let metadata = self.client.refresh(topic).await?;
+        let metadata = self.client.refresh_current(topic).await?;
         self.topics.update(&metadata).lease.extend(requested);
         Ok(())
     }

@@ -11,13 +11,13 @@ use super::queue::{PartitionQueue, QueueClosed, QueueState};
 use super::record::{OwnedRecord, ProducerRecord, RecordMetadata};
 use super::shared::Shared;
 use super::topics::TopicQueues;
-use crate::timestamps::refuse_seconds;
 use crate::trace::SendSpan;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thalweg_core::backoff::Backoff;
 use thalweg_core::batch::{BatchBuilder, HEADER_LEN, record_size_bound};
 use thalweg_core::partitioner::partition_for_key;
+use thalweg_core::units::check_epoch_millis;
 use thalweg_core::{PartitionId, Timestamp};
 use tokio::time::Instant;
 
@@ -313,8 +313,12 @@ impl Shared {
 
     #[inline]
     pub(super) fn check_timestamp(&self, record: &ProducerRecord<'_>) -> Result<(), SendError> {
-        let checked = record.timestamp.filter(|_| self.config.check_timestamps);
-        checked.map_or(Ok(()), refuse_seconds).map_err(SendError::Invalid)
+        if let Some(time) =
+            record.timestamp.filter(|time| self.config.check_timestamps && *time != Timestamp::NONE)
+        {
+            check_epoch_millis(time.as_millis()).map_err(|error| SendError::Invalid(error.to_string()))?;
+        }
+        Ok(())
     }
 
     /// Opens a batch of `limit` bytes, or of `size` bytes if its first record needs more.
