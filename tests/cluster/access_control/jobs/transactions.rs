@@ -16,6 +16,8 @@ const COMMITTED: Effect =
     shows("consume TOPIC --from-beginning --until-end --isolation read_committed", "hello");
 const UNCOMMITTED: Effect =
     shows("consume TOPIC --from-beginning --until-end --isolation read_uncommitted", "hello");
+/// Like [`COMMITTED`], but does not wait long for a transaction that hangs.
+const RESOLVED: Effect = shows("consume TOPIC --from-beginning --until-end --timeout-ms 2000", "hello");
 const ENDED: Effect = lacks(LIST_OPEN, "TOPIC");
 
 pub const JOBS: &[Job] = &[
@@ -58,7 +60,7 @@ pub const HANGING: &[Job] = &[
         let (id, epoch) = (&open["producer_id"], &open["producer_epoch"]);
         let resolve =
             format!("transaction resolve --producer-id {id} --producer-epoch {epoch} --outcome commit");
-        job.changes(&resolve, &[ENDED, COMMITTED]);
+        job.changes(&resolve, &[ENDED, RESOLVED]);
     }),
 ];
 
