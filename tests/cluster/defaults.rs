@@ -1,9 +1,8 @@
 //! With default settings, a user gets the right result, or a refusal that says what to do.
 
-mod cli;
+mod command_line;
 mod groups;
-mod http;
-mod lead;
-mod queues;
 mod sdk;
-mod txn;
+mod topics_and_readers;
+mod transactions;
+mod trims;
