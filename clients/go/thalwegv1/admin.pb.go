@@ -201,8 +201,8 @@ type NewTopic struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The number of partitions. Default: the cluster's default (1); at most 10,000.
 	Partitions *int32 `protobuf:"varint,2,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
-	// The number of replicas of each partition. Default: the cluster's default (1); at most the number of live
-	// brokers.
+	// The number of replicas of each partition. Default: the cluster's default, or else one for each registered broker,
+	// up to three. At most the number of live brokers.
 	ReplicationFactor *int32 `protobuf:"varint,3,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
 	// Configuration keys that differ from their default. DescribeConfigs lists the keys.
 	Configs map[string]string `protobuf:"bytes,4,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1744,7 +1744,7 @@ func (x *CreatePartitionsRequest) GetForce() bool {
 	return false
 }
 
-// The result of the change.
+// The result of the change. It comes after 2.5 s, when all producers of the SDK and the libraries use the new count.
 type CreatePartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic after the change.

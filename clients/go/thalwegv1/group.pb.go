@@ -29,7 +29,7 @@ const (
 type OffsetReset int32
 
 const (
-	// Not set: the same as OFFSET_RESET_LATEST.
+	// Not set: the same as OFFSET_RESET_EARLIEST.
 	OffsetReset_OFFSET_RESET_UNSPECIFIED OffsetReset = 0
 	// At the end: only records that are written after that. With Subscribe and Poll, the broker commits this
 	// offset at once, so that a member that reconnects skips nothing.
@@ -297,7 +297,7 @@ type MemberOptions struct {
 	// (max.poll.interval.ms). A member that takes longer is removed from the group. Default 300,000; 1,000 to
 	// 86,400,000.
 	MaxPollIntervalMs *uint32 `protobuf:"varint,7,opt,name=max_poll_interval_ms,json=maxPollIntervalMs,proto3,oneof" json:"max_poll_interval_ms,omitempty"`
-	// The start offset of a partition without a committed offset (auto.offset.reset). Default: latest.
+	// The start offset of a partition without a committed offset (auto.offset.reset). Default: earliest.
 	OffsetReset OffsetReset `protobuf:"varint,8,opt,name=offset_reset,json=offsetReset,proto3,enum=thalweg.v1.OffsetReset" json:"offset_reset,omitempty"`
 	// Commits the handled records automatically: at this interval in milliseconds, and before a partition is
 	// given back (enable.auto.commit, auto.commit.interval.ms). Absent or 0: the member commits explicitly.
@@ -316,7 +316,7 @@ type MemberOptions struct {
 	AutoCommitIntervalMs *uint32 `protobuf:"varint,9,opt,name=auto_commit_interval_ms,json=autoCommitIntervalMs,proto3,oneof" json:"auto_commit_interval_ms,omitempty"`
 	// The format of the records. Default: plain records.
 	Format RecordFormat `protobuf:"varint,10,opt,name=format,proto3,enum=thalweg.v1.RecordFormat" json:"format,omitempty"`
-	// Which records are returned. Default: read_uncommitted.
+	// Which records are returned. Default: read_committed.
 	IsolationLevel IsolationLevel `protobuf:"varint,11,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2537,7 +2537,9 @@ type OffsetToCommit struct {
 	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// The next offset to read.
 	Offset int64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// The leader epoch of the last record that was read; absent: not known.
+	// The leader epoch of the last record that was read: `last_leader_epoch` of its data. With it, the group reads
+	// the records that replace lost ones after an unclean election. Absent: the broker asks the partition's leader
+	// for its present epoch.
 	LeaderEpoch *int32 `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
 	// Free text of the caller. At most 4,096 bytes.
 	Metadata string `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
@@ -2983,7 +2985,8 @@ type CommittedOffset struct {
 	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// The next offset to read.
 	Offset int64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// The leader epoch of the last record that was read; absent: not known.
+	// The leader epoch that was committed with the offset, or else that of the partition at that time. Send it as
+	// `last_leader_epoch` of the first read. Absent: not known yet.
 	LeaderEpoch *int32 `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
 	// The text that was committed with the offset.
 	Metadata string `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`

@@ -132,10 +132,6 @@ type ProduceRequest struct {
 	// Makes retries safe for plain records with `expected_offset` and without `producer`. Choose a text of at most 249
 	// bytes that no other write has, such as a UUID, and repeat it in each retry.
 	WriteId string `protobuf:"bytes,14,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
-	// Fails the request if any of its partitions fails. Set this unless you check the `error` of each result. The records
-	// of the other partitions stay written: a status then has `thalweg-maybe-written: true`. No effect with ACKS_NONE. The
-	// broker that you call must have version 0.11 or later; an older one only sets the errors of the results.
-	FailOnAnyError bool `protobuf:"varint,15,opt,name=fail_on_any_error,json=failOnAnyError,proto3" json:"fail_on_any_error,omitempty"`
 	// Allows the broker to leave `positions` of the answer empty if they follow from its only result: the record with
 	// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
 	PositionsOptional bool `protobuf:"varint,16,opt,name=positions_optional,json=positionsOptional,proto3" json:"positions_optional,omitempty"`
@@ -280,13 +276,6 @@ func (x *ProduceRequest) GetWriteId() string {
 		return x.WriteId
 	}
 	return ""
-}
-
-func (x *ProduceRequest) GetFailOnAnyError() bool {
-	if x != nil {
-		return x.FailOnAnyError
-	}
-	return false
 }
 
 func (x *ProduceRequest) GetPositionsOptional() bool {
@@ -875,8 +864,8 @@ type ProduceStreamRequest struct {
 	// `traceparent` header of the first sampled record in `records` is used.
 	TraceContext *TraceContext `protobuf:"bytes,3,opt,name=trace_context,json=traceContext,proto3" json:"trace_context,omitempty"`
 	// Commits a transaction, as TransactionService.EndTransaction does, but more quickly. Leave `produce`
-	// unset. First check that every write of the transaction has succeeded: a commit does not know about
-	// refused records. While the stream has unanswered requests, a commit gets INVALID_REQUEST, and the
+	// unset. As there, it aborts a transaction with a failed write that no retry has
+	// replaced. While the stream has unanswered requests, a commit gets INVALID_REQUEST, and the
 	// transaction stays open. If no answer comes, repeat the commit, here or with EndTransaction. A stream that
 	// begins with a commit has ROUTING_ANY_BROKER.
 	Commit        *ProduceStreamCommit `protobuf:"bytes,4,opt,name=commit,proto3" json:"commit,omitempty"`
@@ -1452,7 +1441,7 @@ var File_thalweg_v1_producer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/producer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xc9\x05\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xb7\x05\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x121\n" +
@@ -1469,13 +1458,12 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\btopic_id\x18\v \x01(\fR\atopicId\x12'\n" +
 	"\x05delay\x18\f \x01(\v2\x11.thalweg.v1.DelayR\x05delay\x12,\n" +
 	"\x0fexpected_offset\x18\r \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x19\n" +
-	"\bwrite_id\x18\x0e \x01(\tR\awriteId\x12)\n" +
-	"\x11fail_on_any_error\x18\x0f \x01(\bR\x0efailOnAnyError\x12-\n" +
+	"\bwrite_id\x18\x0e \x01(\tR\awriteId\x12-\n" +
 	"\x12positions_optional\x18\x10 \x01(\bR\x11positionsOptionalB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +
-	"\x10_expected_offset\"R\n" +
+	"\x10_expected_offsetJ\x04\b\x0f\x10\x10R\x11fail_on_any_error\"R\n" +
 	"\x05Delay\x12\x1b\n" +
 	"\bafter_ms\x18\x01 \x01(\x04H\x00R\aafterMs\x12\x15\n" +
 	"\x05at_ms\x18\x02 \x01(\x03H\x00R\x04atMs\x12\x0e\n" +

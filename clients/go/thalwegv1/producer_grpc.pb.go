@@ -31,8 +31,8 @@ const (
 // Writes records to topics.
 type ProducerServiceClient interface {
 	// Writes plain records, or one encoded batch, to a topic. Answers when the condition that `acks` names is
-	// met. Fails if no partition has acknowledged its records. If only some have, the status is OK unless the request
-	// sets `fail_on_any_error`.
+	// met. Fails if any partition does not acknowledge its records. The records of the other partitions stay written:
+	// the status then has `thalweg-maybe-written: true`, and its detail FailedItems names the failed records.
 	// Errors: NOT_FOUND, INVALID_ARGUMENT, FAILED_PRECONDITION (leader, sequence, epoch), UNAVAILABLE,
 	// DEADLINE_EXCEEDED.
 	Produce(ctx context.Context, in *ProduceRequest, opts ...grpc.CallOption) (*ProduceResponse, error)
@@ -94,8 +94,8 @@ func (c *producerServiceClient) InitProducer(ctx context.Context, in *InitProduc
 // Writes records to topics.
 type ProducerServiceServer interface {
 	// Writes plain records, or one encoded batch, to a topic. Answers when the condition that `acks` names is
-	// met. Fails if no partition has acknowledged its records. If only some have, the status is OK unless the request
-	// sets `fail_on_any_error`.
+	// met. Fails if any partition does not acknowledge its records. The records of the other partitions stay written:
+	// the status then has `thalweg-maybe-written: true`, and its detail FailedItems names the failed records.
 	// Errors: NOT_FOUND, INVALID_ARGUMENT, FAILED_PRECONDITION (leader, sequence, epoch), UNAVAILABLE,
 	// DEADLINE_EXCEEDED.
 	Produce(context.Context, *ProduceRequest) (*ProduceResponse, error)

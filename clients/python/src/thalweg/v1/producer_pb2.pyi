@@ -20,7 +20,7 @@ ACKS_LEADER: Acks
 ACKS_ALL: Acks
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("topic", "partition", "records", "record_batch", "acks", "timeout_ms", "compression", "routing", "producer", "transactional_id", "topic_id", "delay", "expected_offset", "write_id", "fail_on_any_error", "positions_optional")
+    __slots__ = ("topic", "partition", "records", "record_batch", "acks", "timeout_ms", "compression", "routing", "producer", "transactional_id", "topic_id", "delay", "expected_offset", "write_id", "positions_optional")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -35,7 +35,6 @@ class ProduceRequest(_message.Message):
     DELAY_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     WRITE_ID_FIELD_NUMBER: _ClassVar[int]
-    FAIL_ON_ANY_ERROR_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
@@ -51,9 +50,8 @@ class ProduceRequest(_message.Message):
     delay: Delay
     expected_offset: int
     write_id: str
-    fail_on_any_error: bool
     positions_optional: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ..., fail_on_any_error: bool = ..., positions_optional: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ..., positions_optional: bool = ...) -> None: ...
 
 class Delay(_message.Message):
     __slots__ = ("after_ms", "at_ms", "id")

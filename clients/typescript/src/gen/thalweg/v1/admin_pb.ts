@@ -63,8 +63,8 @@ export type NewTopic = Message<"thalweg.v1.NewTopic"> & {
   partitions?: number | undefined;
 
   /**
-   * The number of replicas of each partition. Default: the cluster's default (1); at most the number of live
-   * brokers.
+   * The number of replicas of each partition. Default: the cluster's default, or else one for each registered broker,
+   * up to three. At most the number of live brokers.
    *
    * @generated from field: optional int32 replication_factor = 3;
    */
@@ -911,7 +911,7 @@ export const CreatePartitionsRequestSchema: GenMessage<CreatePartitionsRequest> 
   messageDesc(file_thalweg_v1_admin, 23);
 
 /**
- * The result of the change.
+ * The result of the change. It comes after 2.5 s, when all producers of the SDK and the libraries use the new count.
  *
  * @generated from message thalweg.v1.CreatePartitionsResponse
  */

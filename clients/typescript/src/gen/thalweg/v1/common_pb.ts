@@ -10,8 +10,8 @@
 //
 // A status also has plain trailers: `thalweg-error-code` (the reason), `thalweg-retriable` (true or false)
 // and `thalweg-maybe-written` (whether a write may have happened; absent means false). With OFFSET_CONFLICT, it has
-// `thalweg-end-offset` and `thalweg-may-fit-later`. A response has a header `thalweg-warning` for each field of the
-// request that had no effect.
+// `thalweg-end-offset` and `thalweg-may-fit-later`. A field that would have no effect is refused. If it cannot change
+// the result, the response has a header `thalweg-warning` instead.
 //
 // A call for a list of items, such as topics or partitions, fails with a status if any item fails. The changes for the
 // other items stay. The details then hold thalweg.v1.FailedItems, and also the whole response if it is small. A caller
@@ -122,6 +122,7 @@ export const ErrorSchema: GenMessage<Error> = /*@__PURE__*/
 
 /**
  * A detail of the status of a call in which some items have failed. All items that it does not name have succeeded.
+ * Clients limit the size of a status, so this detail is left out if it exceeds 3,500 bytes: about 25,000 items with one code.
  *
  * @generated from message thalweg.v1.FailedItems
  */
@@ -156,7 +157,8 @@ export type ItemFailure = Message<"thalweg.v1.ItemFailure"> & {
 
   /**
    * A bitmap of the items: the item with the index i has failed if `items[i / 8] & (1 << i % 8)` is not 0. Missing bytes
-   * count as 0. For Produce, the items are the records of the request. Otherwise they are the results of the response.
+   * count as 0. For Produce and Settle, the items are the records or settlements of the request. Otherwise they are
+   * the results of the response.
    *
    * @generated from field: bytes items = 2;
    */

@@ -124,7 +124,7 @@ export type MemberOptions = Message<"thalweg.v1.MemberOptions"> & {
   maxPollIntervalMs?: number | undefined;
 
   /**
-   * The start offset of a partition without a committed offset (auto.offset.reset). Default: latest.
+   * The start offset of a partition without a committed offset (auto.offset.reset). Default: earliest.
    *
    * @generated from field: thalweg.v1.OffsetReset offset_reset = 8;
    */
@@ -158,7 +158,7 @@ export type MemberOptions = Message<"thalweg.v1.MemberOptions"> & {
   format: RecordFormat;
 
   /**
-   * Which records are returned. Default: read_uncommitted.
+   * Which records are returned. Default: read_committed.
    *
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 11;
    */
@@ -1350,7 +1350,9 @@ export type OffsetToCommit = Message<"thalweg.v1.OffsetToCommit"> & {
   offset: bigint;
 
   /**
-   * The leader epoch of the last record that was read; absent: not known.
+   * The leader epoch of the last record that was read: `last_leader_epoch` of its data. With it, the group reads
+   * the records that replace lost ones after an unclean election. Absent: the broker asks the partition's leader
+   * for its present epoch.
    *
    * @generated from field: optional int32 leader_epoch = 4;
    */
@@ -1610,7 +1612,8 @@ export type CommittedOffset = Message<"thalweg.v1.CommittedOffset"> & {
   offset: bigint;
 
   /**
-   * The leader epoch of the last record that was read; absent: not known.
+   * The leader epoch that was committed with the offset, or else that of the partition at that time. Send it as
+   * `last_leader_epoch` of the first read. Absent: not known yet.
    *
    * @generated from field: optional int32 leader_epoch = 4;
    */
@@ -2483,7 +2486,7 @@ export const ResetResultSchema: GenMessage<ResetResult> = /*@__PURE__*/
  */
 export enum OffsetReset {
   /**
-   * Not set: the same as OFFSET_RESET_LATEST.
+   * Not set: the same as OFFSET_RESET_EARLIEST.
    *
    * @generated from enum value: OFFSET_RESET_UNSPECIFIED = 0;
    */

@@ -851,6 +851,10 @@ export const TransactionStateSchema: GenEnum<TransactionState> = /*@__PURE__*/
  *    these calls begins the transaction.
  * 3. EndTransaction commits or aborts. The answer has the producer id and epoch for the next transaction.
  *
+ * A write that has failed must be repeated with success before the commit. Otherwise the commit aborts the
+ * transaction. Records are replaced by as many records with the same sequences, and an offset by any offset for
+ * its partition. A caller that sends the header `thalweg-item-errors: in-response` must ensure this itself.
+ *
  * Each call may be repeated with the same values if its answer was lost. Readers with
  * ISOLATION_LEVEL_READ_COMMITTED get the records of committed transactions only. What to do after an error:
  * - retriable errors, such as CONCURRENT_TRANSACTIONS: repeat the call;
@@ -878,8 +882,8 @@ export const TransactionService: GenService<{
    * afterwards. A transaction without records and offsets can be committed too. A repeated commit succeeds
    * also after a later InitProducer; go on with the producer id and epoch of that InitProducer then.
    * Errors: INVALID_TRANSACTION_STATE (the transaction has the other outcome), TRANSACTION_ABORTED (by an
-   * operator, or because one of its topics was deleted and created again), TRANSACTION_TIMED_OUT,
-   * PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
+   * operator, because a write has failed, or because one of its topics was deleted and created again),
+   * TRANSACTION_TIMED_OUT, PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
    *
    * @generated from rpc thalweg.v1.TransactionService.EndTransaction
    */
