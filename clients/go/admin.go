@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"sync"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -12,6 +13,9 @@ import (
 
 // A topic that was created through another broker can be unknown for a moment.
 const newTopicTime = 2 * time.Second
+
+// How long to look for a broker with current metadata. It is a small part of a producer's lease.
+const otherBrokersTime = 500 * time.Millisecond
 
 // TopicOptions are the options of a new topic. Zero values mean the cluster's defaults.
 type TopicOptions struct {
@@ -211,16 +215,53 @@ func (c *Client) checkWithinLogs(ctx context.Context, reset *pb.ResetOffsetsRequ
 func (c *Client) metadata(ctx context.Context, timeout time.Duration, name string) (*pb.Topic, *Error) {
 	request := &pb.MetadataRequest{Topics: []string{name}}
 	for began := c.clock.now(); ; {
-		var answer pb.MetadataResponse
-		if err := c.call(ctx, timeout, pb.ClusterService_Metadata_FullMethodName, request, &answer); err != nil {
+		answer := &pb.MetadataResponse{}
+		if err := c.call(ctx, timeout, pb.ClusterService_Metadata_FullMethodName, request, answer); err != nil {
 			err.MaybeWritten = false
 			return nil, err
+		}
+		if answer.MaybeOutdated {
+			answer = c.bestMetadata(ctx, request, answer)
 		}
 		topic, err := onlyTopic(answer.Topics)
 		if err == nil || !err.Retriable || c.clock.since(began) > newTopicTime || !sleep(ctx, 100*time.Millisecond) {
 			return topic, err
 		}
 	}
+}
+
+// bestMetadata asks the other addresses after an answer that may be outdated, and moves to the one with the best answer.
+// The first answer stands if none is better, because an outage of the controllers must not stop writes.
+func (c *Client) bestMetadata(ctx context.Context, request *pb.MetadataRequest, best *pb.MetadataResponse) *pb.MetadataResponse {
+	ctx, cancel := context.WithTimeout(withItemErrors(ctx), otherBrokersTime)
+	defer cancel()
+	ctx, err := c.authorize(ctx)
+	if err != nil {
+		return best
+	}
+	answers := make([]*pb.MetadataResponse, len(c.connections))
+	var calls sync.WaitGroup
+	for at, connection := range c.connections {
+		if int64(at) != c.current.Load() {
+			// A call that fails has no answer.
+			calls.Go(func() { answers[at], _ = pb.NewClusterServiceClient(connection).Metadata(ctx, request) })
+		}
+	}
+	calls.Wait()
+	for at, answer := range answers {
+		if answer != nil && isBetter(answer, best) {
+			best = answer
+			c.current.Store(int64(at))
+		}
+	}
+	return best
+}
+
+func isBetter(one, other *pb.MetadataResponse) bool {
+	if one.MaybeOutdated != other.MaybeOutdated {
+		return other.MaybeOutdated
+	}
+	return one.Version > other.Version
 }
 
 func onlyTopic(results []*pb.DescribeTopicResult) (*pb.Topic, *Error) {

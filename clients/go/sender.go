@@ -102,6 +102,7 @@ type batchQueue struct {
 }
 
 type topicState struct {
+	id         string
 	partitions int32
 	lookedUpAt time.Time
 	// When the answered lookup and the newest lookup began. The lease also runs while the process is frozen, so these are
@@ -216,7 +217,13 @@ func (s *sender) lookUpNow(ctx context.Context, topic string, timeout time.Durat
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.topics[topic]; known != nil && known.leasedAt.After(requestedAt) {
+	known := s.topics[topic]
+	if known != nil && known.leasedAt.After(requestedAt) {
+		return nil
+	}
+	// A topic never loses partitions, so a lower number is outdated.
+	if known != nil && known.id == found.TopicId && len(found.Partitions) < int(known.partitions) {
+		known.lookedUpAt, known.leasedAt, known.renewedAt = s.client.clock.now(), requestedAt, requestedAt
 		return nil
 	}
 	var all, online []int32
@@ -229,7 +236,7 @@ func (s *sender) lookUpNow(ctx context.Context, topic string, timeout time.Durat
 		online = all
 	}
 	s.topics[topic] = &topicState{
-		partitions: int32(len(all)), online: online, sticky: rand.N(len(online)),
+		id: found.TopicId, partitions: int32(len(all)), online: online, sticky: rand.N(len(online)),
 		lookedUpAt: s.client.clock.now(), leasedAt: requestedAt, renewedAt: requestedAt,
 	}
 	return nil

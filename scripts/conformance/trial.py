@@ -20,6 +20,8 @@ class Stage:
     address: str
     """What the libraries connect to, unless a scenario chooses something else."""
     variables: Mapping[str, str] = field(default_factory=dict)
+    controller_proxy: FaultProxy | None = None
+    """The second broker's only way to the controller, if the stage has one."""
 
 
 @dataclass

@@ -8,7 +8,7 @@ from threading import Thread
 import servers
 
 from .delays import write
-from .drivers import ROOT, Failure, Json, encode, message, wait_for
+from .drivers import ROOT, Driver, Failure, Json, encode, message, wait_for
 from .groups import NEVER_MS
 from .trial import Trial, expect
 
@@ -94,6 +94,42 @@ def added_in_outage(trial: Trial) -> None:
         partitions, values = zip(*((partition, value) for own, partition, value in stored if own == key))
         expected = [*map(str, range(int(key), len(keys), 10)), "last"]
         expect((len(set(partitions)), list(values)), (1, expected), f"the partitions and values of key {key}")
+
+
+def cut_off_broker(trial: Trial) -> None:
+    """The old number of partitions of a broker without controllers moves no key back, and stops no write."""
+    cluster, keyed = trial.cluster, [message("value", str(number)) for number in range(40)]
+    outdated = trial.stage.address.split(",")[1]
+
+    def partitions(producer: Driver, writes: list[Json]) -> list[int]:
+        return [one["partition"] for one in write(producer, *writes)]
+
+    def cut_off() -> None:
+        assert trial.stage.controller_proxy
+        trial.stage.controller_proxy.refuses = True
+        trial.stage.controller_proxy.reset()
+
+    # All partitions of the trial's topic are on the first broker.
+    trial.together(lambda: cluster.run("broker drain 2"))
+    trial.create_topic("--partitions 2 --replication-factor 1")
+    current = trial.proxy()
+    producer = trial.start("commands", f"{outdated},{current.address}")
+    before = partitions(producer, keyed)
+    trial.together(cut_off)
+    wait_for("the broker is fenced", lambda: any(one["fenced"] for one in cluster.json("broker list")))
+    cluster.run(f"topic alter {trial.name} --partitions 5 --force")
+    after = partitions(trial.start("commands", cluster.bootstrap), keyed)
+    expect(partitions(producer, keyed), after, "partitions while another broker is current")
+
+    current.refuses = True
+    current.reset()
+    # The lease ends.
+    time.sleep(2.1)
+    # The outdated broker can forward only to the partitions that it knows.
+    moved = [at for at in range(len(keyed)) if after[at] in (0, 1) and after[at] != before[at]]
+    expect(len(moved) > 0, True, "keys have moved between the old partitions")
+    found = partitions(producer, [keyed[at] for at in moved])
+    expect(found, [after[at] for at in moved], "partitions while only the outdated broker answers")
 
 
 def dead_address(trial: Trial) -> None:

@@ -4,7 +4,7 @@ import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } fro
 import type { Connection, Control } from "./connection.js";
 import { asThalwegError, fromField, hasCode, ThalwegError } from "./error.js";
 import { AdminService, type DescribeTopicResult, type Topic as WireTopic } from "./gen/thalweg/v1/admin_pb.js";
-import { ClusterService } from "./gen/thalweg/v1/cluster_pb.js";
+import { ClusterService, type MetadataResponse } from "./gen/thalweg/v1/cluster_pb.js";
 import { OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { GroupService } from "./gen/thalweg/v1/group_pb.js";
 import { parse, toNumber } from "./options.js";
@@ -16,6 +16,8 @@ import { now, sleep } from "./waiting.js";
 export const METADATA_AGE_MS = 30_000;
 /** A topic that was created through another broker can be unknown for a moment. */
 const NEW_TOPIC_MS = 2_000;
+/** How long to look for a broker with current metadata. It is a small part of a producer's lease. */
+const OTHER_BROKERS_MS = 500;
 
 /** Options of a new topic. The cluster has the defaults. */
 export interface TopicOptions {
@@ -234,12 +236,30 @@ export async function metadata(
 ): Promise<WireTopic> {
   try {
     for (const patience = now() + NEW_TOPIC_MS; ; await sleep(100)) {
-      const { topics } = await connection.call(ClusterService.method.metadata, { topics: [name] }, deadline, control);
+      const answer = await connection.call(ClusterService.method.metadata, { topics: [name] }, deadline, control);
+      const { topics } = answer.maybeOutdated ? await bestMetadata(connection, name, answer) : answer;
       if (!topics[0]?.error?.retriable || now() > patience) return onlyTopic(topics);
     }
   } catch (error) {
     throw Object.assign(asThalwegError(error), { maybeWritten: false });
   }
+}
+
+/**
+ * Asks the other addresses after an answer that may be outdated, and moves to the one with the best answer. The first
+ * answer stands if none is better, because an outage of the controllers must not stop writes.
+ */
+async function bestMetadata(connection: Connection, name: string, first: MetadataResponse): Promise<MetadataResponse> {
+  const deadline = now() + OTHER_BROKERS_MS;
+  const answers = await connection.askOthers(ClusterService.method.metadata, { topics: [name] }, deadline);
+  let best = first;
+  for (const [address, answer] of answers) {
+    if (answer.maybeOutdated === best.maybeOutdated ? answer.version > best.version : best.maybeOutdated) {
+      best = answer;
+      connection.moveTo(address);
+    }
+  }
+  return best;
 }
 
 function onlyTopic([result]: DescribeTopicResult[]): WireTopic {

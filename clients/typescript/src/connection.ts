@@ -171,6 +171,35 @@ export class Connection {
     return error;
   }
 
+  /** Sends further calls to this address. The running calls of the old channel go on. */
+  moveTo(address: string): void {
+    if (address === this.#addresses[0]) return;
+    this.#current?.channel.close();
+    this.#current = undefined;
+    this.#addresses.push(...this.#addresses.splice(0, this.#addresses.indexOf(address)));
+  }
+
+  /** Makes a unary call at all addresses but the current one. Returns the answers until the deadline, by address. */
+  async askOthers<Input extends DescMessage, Output extends DescMessage>(
+    method: DescMethodUnary<Input, Output>,
+    request: MessageInitShape<Input>,
+    deadline: number,
+  ): Promise<Map<string, MessageShape<Output>>> {
+    const payload = serialize(method.input, request);
+    const answers = new Map<string, MessageShape<Output>>();
+    const ask = async (address: string): Promise<void> => {
+      const link = openLink(address, this.#pems);
+      try {
+        const answer = await this.#attempt(method, payload, deadline, undefined, false, link);
+        answers.set(address, fromBinary(method.output, answer));
+      } finally {
+        link.channel.close();
+      }
+    };
+    await Promise.allSettled(this.#addresses.slice(1).map(ask));
+    return answers;
+  }
+
   /** Makes a unary call, and retries it until the deadline. The request must be safe to repeat. */
   async call<Input extends DescMessage, Output extends DescMessage>(
     method: DescMethodUnary<Input, Output>,
@@ -311,10 +340,11 @@ export class Connection {
     deadline: number,
     signal?: AbortSignal,
     isStub = false,
+    otherLink?: Link,
   ): Promise<Buffer> {
     const metadata = await this.#metadataUntil(deadline, isStub);
     if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
-    const link = this.#link();
+    const link = otherLink ?? this.#link();
     const options = { deadline: Date.now() + deadline - now() };
     const unchanged = (bytes: Buffer): Buffer => bytes;
     return new Promise((resolve, reject) => {

@@ -91,6 +91,7 @@ interface Queue {
 }
 
 interface TopicState {
+  id: string;
   name: string;
   partitions: number;
   /**
@@ -201,13 +202,20 @@ export class Sender {
   /** Gets the number of partitions. Fails if the topic does not exist. */
   async lookUp(name: string, deadline: number, control: Control): Promise<void> {
     const leasedAt = performance.now();
-    const found = (await metadata(this.#connection, name, deadline, control)).partitions;
-    if (leasedAt < (this.#topics.get(name)?.leasedAt ?? 0)) return;
+    const { topicId: id, partitions: found } = await metadata(this.#connection, name, deadline, control);
+    const known = this.#topics.get(name);
+    if (leasedAt < (known?.leasedAt ?? 0)) return;
     const [partitions, led] = [found.length, found.filter((one) => one.leaderId >= 0)];
     const online = (led.length > 0 ? led : found).map((one) => one.partition);
     this.#cause = undefined;
-    const topic = this.#topics.get(name) ?? { name, sticky: Math.floor(Math.random() * partitions), queues: new Map() };
-    this.#topics.set(name, Object.assign(topic, { partitions, online, leasedAt, renewedAt: leasedAt }));
+    const lease = { leasedAt, renewedAt: leasedAt };
+    // A topic never loses partitions, so a lower number is outdated.
+    if (known?.id === id && partitions < known.partitions) {
+      Object.assign(known, lease);
+      return;
+    }
+    const topic = known ?? { name, sticky: Math.floor(Math.random() * partitions), queues: new Map() };
+    this.#topics.set(name, Object.assign(topic, { id, partitions, online }, lease));
   }
 
   /** Writes messages with one expected offset. Returns the position of the first one. */

@@ -17,6 +17,8 @@ from .v1 import admin_pb2, cluster_pb2, consumer_pb2, group_pb2
 
 # A topic that was created through another broker can be unknown for a moment.
 _NEW_TOPIC_SECONDS = 2.0
+# How long to look for a broker with current metadata. It is a small part of a producer's lease.
+_OTHER_BROKERS_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
@@ -213,9 +215,26 @@ def metadata(connection: Connection, name: str, deadline: float | None = None) -
         except Error as error:
             error.maybe_written = False
             raise
+        if answer.maybe_outdated:
+            answer = _best_metadata(connection, request, answer)
         if not answer.topics[0].error.retriable or now() > patience:
             return _found(answer.topics[0])
         sleep(0.1)
+
+
+def _best_metadata(
+    connection: Connection, request: cluster_pb2.MetadataRequest, best: cluster_pb2.MetadataResponse
+) -> cluster_pb2.MetadataResponse:
+    """Asks the other addresses after an answer that may be outdated, and moves to the one with the best answer.
+
+    The first answer stands if none is better, because an outage of the controllers must not stop writes.
+    """
+    method, response = "ClusterService/Metadata", cluster_pb2.MetadataResponse
+    for address, answer in connection.ask_others(method, request, response, _OTHER_BROKERS_SECONDS).items():
+        if (not answer.maybe_outdated, answer.version) > (not best.maybe_outdated, best.version):
+            best = answer
+            connection.move_to(address)
+    return best
 
 
 def _found(result: admin_pb2.DescribeTopicResult) -> admin_pb2.Topic:

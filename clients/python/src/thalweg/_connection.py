@@ -26,6 +26,7 @@ from ._environment import (
     prepare_grpc,
     proxy_for,
     running_calls,
+    start_thread,
     uses_gevent,
 )
 from ._errors import Error, copy, from_ack, from_status, log
@@ -126,16 +127,46 @@ class Connection:
                 prepare_grpc()
                 self._has_connected = True
                 clock.keep_ticking(self)
-                address = self._addresses[0]
-                proxy = proxy_for(address)
-                options = [*_CHANNEL_OPTIONS, ("grpc.enable_http_proxy", int(bool(proxy)))]
-                channel = (
-                    grpc.secure_channel(f"dns:///{address}", self._credentials, options)
-                    if self._credentials
-                    else grpc.insecure_channel(f"dns:///{address}", options)
-                )
-                self._current = Link(f"{address} through the proxy {proxy}" if proxy else address, channel, {})
+                self._current = self._open(self._addresses[0])
             return self._current
+
+    def _open(self, address: str) -> Link:
+        proxy = proxy_for(address)
+        options = [*_CHANNEL_OPTIONS, ("grpc.enable_http_proxy", int(bool(proxy)))]
+        channel = (
+            grpc.secure_channel(f"dns:///{address}", self._credentials, options)
+            if self._credentials
+            else grpc.insecure_channel(f"dns:///{address}", options)
+        )
+        return Link(f"{address} through the proxy {proxy}" if proxy else address, channel, {})
+
+    def ask_others(
+        self, method: str, request: Message, response: type[Response], timeout: float
+    ) -> dict[str, Response]:
+        """Makes a unary call at all addresses but the current one. Returns the answers within `timeout`, by address."""
+        answers: dict[str, Response] = {}
+        ended: list[str] = []
+
+        def ask(address: str) -> None:
+            try:
+                with suppress(grpc.RpcError, Error), running_calls(), self._open(address).channel as channel:
+                    call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/thalweg.v1.{method}")
+                    answer = call(request.SerializeToString(), timeout=timeout, metadata=self.metadata())
+                    answers[address] = response.FromString(answer)
+            finally:
+                ended.append(address)
+
+        with self._lock:
+            others = self._addresses[1:]
+        started = sum(start_thread("lookup", partial(ask, address)) for address in others)
+        sleep_until(lambda: len(ended) == started, now() + timeout)
+        return answers.copy()
+
+    def move_to(self, address: str) -> None:
+        """Sends further calls to this address. The old channel is closed when its last call has ended."""
+        with self._lock:
+            if at := self._addresses.index(address):
+                self._current, self._addresses = None, self._addresses[at:] + self._addresses[:at]
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Returns the headers of a call of the library."""

@@ -76,6 +76,7 @@ class _Queue:
 
 @dataclass
 class _Topic:
+    id: str
     partitions: int
     looked_up_at: float
     # The partitions that have a leader, or all if none has.
@@ -166,12 +167,16 @@ class Sender:
 
     def _look_up_now(self, topic: str, deadline: float) -> _Topic:
         requested_at = time.monotonic()
-        found = _admin.metadata(self._connection, topic, deadline).partitions
+        answer = _admin.metadata(self._connection, topic, deadline)
+        found = answer.partitions
         online = [one.partition for one in found if one.leader_id >= 0] or list(range(len(found)))
         with self.lock:
-            known = self._topics.setdefault(topic, _Topic(len(found), 0, online))
+            known = self._topics.setdefault(topic, _Topic(answer.topic_id, len(found), 0, online))
             if requested_at >= known.leased_at:
-                known.partitions, known.online, known.looked_up_at = len(found), online, now()
+                # A topic never loses partitions, so a lower number is outdated.
+                if answer.topic_id != known.id or len(found) >= known.partitions:
+                    known.id, known.partitions, known.online = answer.topic_id, len(found), online
+                known.looked_up_at = now()
                 known.leased_at, known.renewed_at = requested_at, max(requested_at, known.renewed_at)
             return known
 
