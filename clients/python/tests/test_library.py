@@ -11,6 +11,7 @@ import time
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from unittest import mock
@@ -347,10 +348,40 @@ thalweg.Client().worker("{self.topic}", "{self.topic}").run(handle)
             ThreadPoolExecutor() as pool,
         ):
             pool.map(transaction.send, [self.topic] * 2, ["small", LARGE])
-        with producer.transaction() as transaction:
-            self.assertRaises(thalweg.Error, transaction.send, self.topic, LARGE)
-            transaction.send(self.topic, "instead")
-        self.assertEqual(self.read_to_marker(self.topic), ["instead"])
+        self.assertEqual(self.read_to_marker(self.topic), [])
+
+    async def test_a_caught_error_of_a_send_prevents_the_commit(self):
+        of_threads = self.client.transactional_producer(self.topic)
+        of_tasks = self.aio.transactional_producer(self.other)
+        for expected, topic, value in (
+            ("TRANSACTION_ABORTED.*UNKNOWN_TOPIC", "missing", "credit"),
+            ("TRANSACTION_ABORTED.*TypeError", self.topic, object()),
+            ("^MESSAGE_TOO_LARGE", self.topic, LARGE),
+        ):
+            with self.assertRaisesRegex(thalweg.Error, expected) as threaded, of_threads.transaction() as transaction:
+                transaction.send(self.topic, "debit").result()
+                with suppress(thalweg.Error, TypeError):
+                    transaction.send(topic, value).result()
+            with self.assertRaisesRegex(thalweg.Error, expected) as awaited:
+                async with of_tasks.transaction() as transaction:
+                    await (await transaction.send(self.topic, "debit"))
+                    with suppress(thalweg.Error, TypeError):
+                        await (await transaction.send(topic, value))
+            self.assertFalse(threaded.exception.retriable or awaited.exception.retriable)
+        with of_threads.transaction() as transaction:
+            transaction.send(self.topic, "next")
+        self.assertEqual(self.read_to_marker(self.topic), ["next"])
+
+    async def test_transform_stops_after_a_caught_error_of_a_send(self):
+        def handler(_, transaction):
+            with suppress(thalweg.Error):
+                transaction.send("missing", "credit")
+
+        self.write()
+        with self.assertRaisesRegex(thalweg.Error, "TRANSACTION_ABORTED.*UNKNOWN_TOPIC"):
+            consumer = self.client.consumer(self.topic, group=self.topic)
+            consumer.transform(self.client.transactional_producer(self.topic), handler)
+        self.assert_uncommitted()
 
     async def test_a_cancelled_transaction_is_aborted_and_the_next_one_begins(self):
         producer, sent = self.aio.transactional_producer(self.topic), asyncio.Event()

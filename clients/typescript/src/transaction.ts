@@ -37,10 +37,7 @@ export interface TransactionOptions extends ProducerOptions {
   transactionTimeoutMs?: Duration;
 }
 
-/**
- * An open transaction. If the broker refuses one of its messages, the commit fails. So it does if a message does not
- * enter the buffer, unless the transaction's function has waited for that call alone, and has caught its error.
- */
+/** An open transaction. If one of its calls fails, or the broker refuses a message, the commit fails. */
 export interface Transaction {
   /** Adds a message, and waits only for room in the buffer. */
   enqueue(topic: string, message: Message): Promise<void>;
@@ -50,31 +47,13 @@ export interface Transaction {
   sendAll(topic: string, messages: Iterable<Message>, options: SendAllOptions): Promise<Position>;
 }
 
-/** A promise that knows whether anything has asked for its outcome. */
-class Watched<T> extends Promise<T> {
-  isAwaited = false;
-
-  static override get [Symbol.species](): PromiseConstructor {
-    return Promise;
-  }
-
-  // biome-ignore lint/suspicious/noThenProperty: `await` and `catch` call it.
-  override then<A = T, B = never>(
-    onResult?: ((result: T) => A | PromiseLike<A>) | null,
-    onFailure?: ((error: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<A | B> {
-    this.isAwaited = true;
-    return super.then(onResult, onFailure);
-  }
-}
-
 /** The calls that add messages to one transaction. */
 class Sends {
   /** Why no further message is accepted. */
   ended: string | undefined;
-  #calls = 0;
+  /** The error for the commit, once a call has failed. */
+  failure: ThalwegError | undefined;
   readonly #running = new Set<Promise<void>>();
-  readonly #failures: { error: unknown; isKnown: () => boolean }[] = [];
 
   /** Makes a call, and remembers its failure. */
   add<T>(call: () => Promise<T> | undefined): Promise<T | undefined> {
@@ -85,29 +64,24 @@ class Sends {
     } catch (error) {
       work = Promise.reject(error);
     }
-    const [number, isFirst] = [++this.#calls, this.#running.size === 0];
     if (!work) return Promise.resolve(undefined);
-    const watched = new Watched<T>((resolve, reject) => work.then(resolve, reject));
-    const note = (error: unknown): void => {
-      // If the call has overlapped with another one, the transaction's function has not waited for it.
-      const isInTime = !this.ended && isFirst && number === this.#calls;
-      this.#failures.push({ error, isKnown: () => isInTime && watched.isAwaited });
-    };
     // The commit reports the failure, so it is no unhandled rejection.
-    Promise.prototype.then.call(watched, undefined, () => {});
-    const end = (): void => void this.#running.delete(running);
-    const running: Promise<void> = work.then(end, (error) => {
-      note(error);
-      end();
-    });
+    const running: Promise<void> = work
+      .catch((error) => this.#note(error))
+      .then(() => void this.#running.delete(running));
     this.#running.add(running);
-    return watched;
+    return work;
   }
 
-  /** Waits for all calls. Throws a failure that the application could not act on. */
-  async check(): Promise<void> {
+  /** Remembers the first failure. A missing topic would fail each further transaction too. */
+  #note(cause: unknown): void {
+    const retriable = isRetriable(cause) && !hasCode(cause, "UNKNOWN_TOPIC");
+    this.failure ??= new ThalwegError("TRANSACTION_ABORTED", `a send has failed: ${cause}`, { retriable, cause });
+  }
+
+  /** Waits for all calls. */
+  async finished(): Promise<void> {
     await Promise.all(this.#running);
-    for (const { error, isKnown } of this.#failures) if (!isKnown()) throw error;
   }
 }
 
@@ -311,9 +285,10 @@ export class TransactionalProducer {
 
   async #commit(sends: Sends, commit: Offsets | undefined, signal: AbortSignal): Promise<void> {
     try {
-      await within(Promise.all([this.#sender.flush(), sends.check()]), { signal }, () => {}).catch((error) => {
+      await within(Promise.all([this.#sender.flush(), sends.finished()]), { signal }, () => {}).catch((error) => {
         throw signal.aborted ? cancelled() : error;
       });
+      if (sends.failure) throw sends.failure;
       if (commit) {
         const request = { transactionalId: this.#sender.transactionalId, ...this.#identity, commit };
         const answer = await this.#connection.call(TransactionService.method.addOffsets, request, this.#deadline(), {
@@ -329,7 +304,7 @@ export class TransactionalProducer {
       // With these codes, the coordinator may have forgotten an earlier attempt.
       const isUnknown = error.retriable || hasCode(error, "PRODUCER_FENCED", "UNKNOWN_TRANSACTIONAL_ID", "CLOSED");
       error.maybeWritten = this.#unsettled === COMMIT && isUnknown;
-      error.retriable ||= hasCode(error, ...TRY_AGAIN);
+      if (thrown !== sends.failure) error.retriable ||= hasCode(error, ...TRY_AGAIN);
       if (!error.maybeWritten) this.#unsettled = ABORT;
       throw error;
     }

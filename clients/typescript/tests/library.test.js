@@ -55,11 +55,29 @@ test("records that are sent together get their own offsets", async () => {
   assert(written.every(({ offset }, index) => offset === index + 1));
 });
 
-test("a send whose error is caught does not prevent the commit", async () => {
-  await client.transactionalProducer(topic).transaction(async (transaction) => {
-    await assert.rejects(transaction.enqueue("missing", { value: "x" }), { code: "UNKNOWN_TOPIC" });
-    await transaction.enqueue(topic, { value: "x" });
-  });
+test("a caught error of a send prevents the commit", async () => {
+  const producer = client.transactionalProducer(topic);
+  for (const [message, send] of [
+    [/^TRANSACTION_ABORTED.*UNKNOWN_TOPIC/, (transaction) => transaction.send("missing", { value: "credit" })],
+    [/^TRANSACTION_ABORTED.*UNKNOWN_TOPIC/, (transaction) => transaction.enqueue("missing", { value: "credit" })],
+    [/^TRANSACTION_ABORTED.*at least one/, (transaction) => transaction.sendAll(topic, [], { expectedOffset: 0 })],
+    [/^MESSAGE_TOO_LARGE/, (transaction) => transaction.send(topic, { value: Buffer.alloc(2e6) })],
+  ]) {
+    const fill = async (transaction) => {
+      await transaction.send(topic, { value: "debit" });
+      await send(transaction).catch(() => {});
+    };
+    await assert.rejects(producer.transaction(fill), { message, retriable: false, maybeWritten: false });
+  }
+  await producer.transaction((transaction) => transaction.enqueue(topic, { value: "next" }));
+  assert.equal((await client.read(topic).next()).value.text(), "next");
+});
+
+test("transform stops after a caught error of a send", async () => {
+  await client.producer(topic).send({ value: "input" });
+  const handler = (_, transaction) => transaction.send("missing", { value: "credit" }).catch(() => {});
+  const running = client.consumer(topic, { group: topic }).transform(client.transactionalProducer(topic), handler);
+  await assert.rejects(running, { code: "TRANSACTION_ABORTED" });
 });
 
 test("mistakes are named", async () => {
@@ -94,16 +112,17 @@ test("a failed send that nothing awaits prevents the commit", async () => {
     ["UNKNOWN_TOPIC", (transaction) => transaction.send("missing", small).catch(() => {})],
     ["MESSAGE_TOO_LARGE", (transaction) => transaction.enqueue(topic, large)],
   ]) {
+    const expected = (error) => error.code === "TRANSACTION_ABORTED" && error.cause.code === code;
     const fill = async (transaction) => {
       await transaction.enqueue(topic, small);
       forget(transaction);
     };
-    await assert.rejects(producer.transaction(fill), { code });
+    await assert.rejects(producer.transaction(fill), expected);
     const forgetFirst = async (transaction) => {
       forget(transaction);
       await transaction.send(topic, small);
     };
-    await assert.rejects(producer.transaction(forgetFirst), { code });
+    await assert.rejects(producer.transaction(forgetFirst), expected);
   }
   await producer.transaction((transaction) => transaction.enqueue(topic, { value: "committed" }));
   assert.equal((await client.read(topic).next()).value.text(), "committed");

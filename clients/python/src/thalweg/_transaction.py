@@ -50,8 +50,8 @@ class Transaction:
         self._owner = owner
         # One entry for each `send` that has not returned. Lists need no lock.
         self._sending: list[None] = []
-        # The failure of a `send` in another thread or task. The owner may know nothing of it.
-        self._failure: BaseException | None = None
+        # The error for the commit, once a `send` has failed.
+        self._failure: Error | None = None
 
     def send(
         self,
@@ -64,12 +64,12 @@ class Transaction:
         timestamp_ms: int | None = None,
         **options: Unpack[SendOptions],
     ) -> Delivery:
-        """Adds a record, as `Producer.send` does. If the broker refuses the record, the commit fails."""
+        """Adds a record, as `Producer.send` does. If it raises, or the broker refuses the record, the commit fails."""
         self._sending.append(None)
         try:
             return self._sender.send(topic, value, key, headers, partition, timestamp_ms, options, (), self)
         except BaseException as failure:
-            self._note(failure, threading.get_ident())
+            self._note(failure)
             raise
         finally:
             self._sending.pop()
@@ -90,23 +90,25 @@ class Transaction:
             options = SendOptions(expected_offset=expected_offset)
             return self._sender.send(topic, value, key, headers, partition, timestamp_ms, options, rest, self)
         except BaseException as failure:
-            self._note(failure, threading.get_ident())
+            self._note(failure)
             raise
         finally:
             self._sending.pop()
 
-    def _note(self, failure: BaseException, caller: object) -> None:
-        if caller != self._owner:
-            self._failure = self._failure or failure
+    def _note(self, cause: BaseException) -> None:
+        """Remembers the first failure of a `send`. A missing topic would fail each further transaction too."""
+        if not self._failure:
+            retriable = isinstance(cause, Error) and cause.retriable and cause.code != "UNKNOWN_TOPIC"
+            text = f"a send has failed: {type(cause).__name__}: {cause}"
+            self._failure = Error("TRANSACTION_ABORTED", text, retriable)
+            self._failure.__cause__ = cause
 
     def _check_complete(self) -> None:
-        """Fails if the transaction lacks a record without its owner having been told."""
+        """Fails if the transaction lacks a record."""
         if self._sending:
             raise RuntimeError("transaction.send was not awaited, or has not returned; the transaction is aborted")
-        if isinstance(self._failure, Error):
-            raise copy(self._failure)
         if self._failure:
-            raise RuntimeError("a transaction.send has failed; the transaction is aborted") from self._failure
+            raise self._failure
 
 
 class TransactionalProducer:
@@ -229,7 +231,8 @@ class TransactionalProducer:
             # With the last two codes, the coordinator may have forgotten an earlier attempt.
             is_unknown = error.retriable or error.code in ("PRODUCER_FENCED", "UNKNOWN_TRANSACTIONAL_ID", "CLOSED")
             error.maybe_written = self._unsettled == COMMIT and is_unknown
-            error.retriable = error.retriable or error.code in _TRY_AGAIN
+            if error is not transaction._failure:
+                error.retriable = error.retriable or error.code in _TRY_AGAIN
             if not error.maybe_written:
                 self._unsettled = ABORT
             raise

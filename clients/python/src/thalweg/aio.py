@@ -198,7 +198,7 @@ class Transaction:
         timestamp_ms: int | None = None,
         **options: Unpack[SendOptions],
     ) -> Coroutine[Any, Any, Delivery]:
-        """Adds a record, as `Producer.send` does. Await it. If the broker refuses the record, the commit fails."""
+        """Adds a record, as `Producer.send` does. Await it. After any error of the record, the commit fails."""
         inner = self._transaction
         arguments = topic, value, key, headers, partition, timestamp_ms, options
         return self._watched(lambda: _send(inner._sender, *arguments, (), inner))
@@ -223,7 +223,7 @@ class Transaction:
             try:
                 return await call()
             except BaseException as failure:
-                inner._note(failure, asyncio.current_task())
+                inner._note(failure)
                 raise
             finally:
                 inner._sending.pop()
