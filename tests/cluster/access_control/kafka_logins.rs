@@ -206,9 +206,8 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
     secured.admin(&["acl", "check", "alice", "write", "events"]);
     let mut with_star = acl("*");
     (with_star.resource_name, with_star.resource_pattern_type) = ("eve*".into(), 3);
-    admin.call(3, &message!(CreateAclsRequest { creations: vec![with_star] })).await.unwrap();
-    let removed = secured.admin(&["acl", "remove", "alice", "write", "eve*", "--literal"]).text();
-    assert_eq!(removed, "allow user:alice write on topic \"eve*\"\n");
+    let created = admin.call(3, &message!(CreateAclsRequest { creations: vec![with_star] })).await.unwrap();
+    assert_eq!(codes(&created), [code::INVALID_REQUEST], "a literal name with a star matches no topic");
     let quota = message!(alter_client_quotas_request::EntryData {
         entity: vec![message!(alter_client_quotas_request::EntityData {
             entity_type: "user".into(),

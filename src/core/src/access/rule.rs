@@ -236,26 +236,39 @@ impl AccessRule {
     pub fn name_mistake(&self) -> Option<String> {
         let name = self.name.as_str();
         let is_prefix = self.pattern_type == PatternType::Prefixed;
-        let has_outer_space = |text: &str| text.trim() != text;
-        let why = if self.principal.as_str().split_once(':').is_some_and(|(_, who)| has_outer_space(who)) {
-            return Some(format!(
-                "the principal {:?} begins or ends with white space",
-                self.principal.as_str()
-            ));
-        } else if self.resource_type == ResourceType::Cluster || (name == "*" && !is_prefix) {
+        if let Some(why) = principal_mistake(&self.principal) {
+            return Some(format!("a rule for {:?} would match no caller: {why}", self.principal.as_str()));
+        }
+        let why = if self.resource_type == ResourceType::Cluster || (name == "*" && !is_prefix) {
             return None;
         } else if name.ends_with('*') {
             "* is a wildcard only as the whole name; use a prefix rule without the *".to_owned()
         } else if name.contains(char::is_control) {
             "no name has control characters".to_owned()
-        } else if has_outer_space(name) {
+        } else if name.trim() != name {
             "it begins or ends with white space".to_owned()
+        } else if name.contains(',') {
+            "a comma makes no list; write one rule for each name".to_owned()
         } else if self.resource_type == ResourceType::Topic && !(is_prefix && matches!(name, "." | "..")) {
             format!("{}; write one rule for each topic", TopicName::new(name).err()?)
         } else {
             return None;
         };
         Some(format!("a rule for the name {name:?} would match no {}: {why}", self.resource_type.plural()))
+    }
+}
+
+fn principal_mistake(principal: &Principal) -> Option<&'static str> {
+    let (_, name) = principal.as_str().split_once(':')?;
+    if name.trim() != name {
+        Some("the name begins or ends with white space")
+    } else if name.ends_with('*') {
+        Some("principals have no prefixes; use a role, or * for everyone")
+    } else if principal.is_user() && name.contains(',') {
+        // Names from other systems have commas, such as those of LDAP groups.
+        Some("a comma makes no list; write one rule for each user")
+    } else {
+        None
     }
 }
 

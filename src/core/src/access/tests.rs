@@ -104,15 +104,20 @@ fn a_name_that_matches_nothing_is_a_mistake() {
     for name in ["pay ", " pay", "a,b", "pay*", "a*b", "\u{feff}pay", "pay\r", "\u{e4}"] {
         assert!(is_mistake("topic literal", name) && is_mistake("topic prefixed", name), "{name:?}");
     }
-    for name in ["pay ", "pay*", "a\nb"] {
+    for name in ["pay ", "pay*", "a\nb", "g1,g2"] {
         assert!(is_mistake("group literal", name) && is_mistake("group prefixed", name), "{name:?}");
     }
     assert!(is_mistake("topic prefixed", "*") && is_mistake("topic literal", "."));
     assert!(!is_mistake("topic literal", "*") && !is_mistake("topic prefixed", "."));
-    assert!(!is_mistake("topic literal", "pay.eu-1_a") && !is_mistake("group literal", "my group, EU"));
-    let spaced =
-        AccessRule { principal: "role:ops ".parse().unwrap(), ..rule("deny user:a read topic literal t") };
-    assert!(spaced.name_mistake().is_some());
+    assert!(!is_mistake("topic literal", "pay.eu-1_a") && !is_mistake("group literal", "my group"));
+    let is_for_nobody = |who: &str| {
+        let rule = AccessRule { principal: who.parse().unwrap(), ..rule("deny user:a read topic literal t") };
+        rule.name_mistake().is_some()
+    };
+    for who in ["role:ops ", "user:bob,alice", "user:bo*", "role:*", "spiffe://example.com/*"] {
+        assert!(is_for_nobody(who), "{who}");
+    }
+    assert!(!is_for_nobody("*") && !is_for_nobody("role:cn=ops,dc=example"));
 }
 
 #[test]
