@@ -246,3 +246,18 @@ async fn an_empty_broker_with_empty_controllers_does_not_say_that_nothing_exists
         (shown.code == 0).then_some(())
     });
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sdk_does_not_commit_after_a_record_that_it_has_refused() {
+    let dev = Dev::start();
+    Api::connect(&dev).await.create_topic("ledger", 1, &[]).await;
+    let client = thalweg_client::Client::connect(dev.addr().to_string().as_str()).await.unwrap();
+    let mut producer = client.transactional_producer("transfer").await.unwrap();
+    let mut transaction = producer.begin().await.unwrap();
+    let record = |partition| thalweg_client::Record::new("ledger").value(&"half").partition(partition);
+    drop(transaction.send(record(0)).await.unwrap());
+    let refusal = transaction.send(record(7)).await.map(drop).unwrap_err();
+    assert_eq!(transaction.commit().await.unwrap_err().to_string(), refusal.to_string());
+    transaction.abort().await.unwrap();
+    assert_eq!(dev.cli(&["consume", "ledger", "--until-end"]).run().ok().text(), "");
+}

@@ -68,9 +68,7 @@ impl Transaction<'_> {
     pub async fn commit_and_begin(&mut self) -> Result<(), TransactionError> {
         self.check_open()?;
         self.wait_for_identity().await?;
-        if let Some(failure) = &self.failure {
-            return Err(failure.clone());
-        }
+        self.check_complete()?;
         if !self.is_used.swap(false, Ordering::Relaxed) {
             return Ok(());
         }

@@ -13,8 +13,8 @@ use thalweg_core::{ErrorCode, TopicPartition};
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError {
-    /// The producer did not accept a record. The transaction has no part of the record, and can still be
-    /// committed without it.
+    /// The producer did not accept a record. The commit then fails with the same error, unless
+    /// [`try_send`](crate::Transaction::try_send) has only declined to wait.
     #[error(transparent)]
     Send(#[from] SendError),
     /// The transaction cannot be committed. Abort it, and begin another one.

@@ -25,8 +25,8 @@ use crate::{
 };
 use background::BackgroundCommit;
 use coordinator::{Coordinator, End};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
@@ -120,6 +120,8 @@ pub struct Transaction<'a> {
     is_used: AtomicBool,
     /// Why the transaction cannot be committed, if its offsets were refused or not sent completely.
     failure: Option<TransactionError>,
+    /// The error of the first record that the producer has refused. It also prevents the commit.
+    refused_record: OnceLock<SendError>,
     /// Whether the transaction was committed, once it has ended.
     ended: Option<bool>,
 }
@@ -190,7 +192,14 @@ impl TransactionalProducer {
         let open = Open::new(identity, outcomes);
         // In case the application leaks the transaction.
         self.next = Next::Open(open.clone());
-        Ok(Transaction { owner: self, open, is_used: AtomicBool::new(false), failure: None, ended: None })
+        Ok(Transaction {
+            owner: self,
+            open,
+            is_used: AtomicBool::new(false),
+            failure: None,
+            refused_record: OnceLock::new(),
+            ended: None,
+        })
     }
 
     /// Closes the producer. If the last transaction was dropped, first waits until it is aborted.
@@ -300,10 +309,17 @@ impl<'a> Transaction<'a> {
     }
 
     /// Sends a record like [`send`](Self::send), but never waits: see
-    /// [`Producer::try_send`](crate::Producer::try_send).
+    /// [`Producer::try_send`](crate::Producer::try_send). After `BufferFull` or `MetadataNotReady`, send the
+    /// record again: the transaction can still be committed.
     pub fn try_send<'r>(&self, record: impl Into<ProducerRecord<'r>>) -> Result<Delivery, TransactionError> {
         self.check_usable()?;
-        self.accepted(self.owner.producer.try_send(record))
+        match self.owner.producer.try_send(record) {
+            // The caller is expected to send the record again.
+            Err(error @ (SendError::BufferFull { .. } | SendError::MetadataNotReady { .. })) => {
+                Err(error.into())
+            }
+            sent => self.accepted(sent),
+        }
     }
 
     /// The topic's current number of partitions: see [`Producer::partition_count`](crate::Producer::partition_count).
@@ -453,9 +469,7 @@ impl<'a> Transaction<'a> {
         let identity = self.open.previous.is_none().then_some(self.open.identity);
         let TransactionalProducer { producer, coordinator, .. } = &*self.owner;
         if !self.open.maybe_committed {
-            if let Some(failure) = &self.failure {
-                return Err(failure.clone());
-            }
+            self.check_complete()?;
             if !self.is_used.load(Ordering::Relaxed) {
                 self.end(End { committed: true, next: identity });
                 return Ok(());
@@ -532,7 +546,19 @@ impl<'a> Transaction<'a> {
         if sent.is_ok() && !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
         }
+        if let Err(error) = &sent {
+            self.refused_record.get_or_init(|| error.clone());
+        }
         Ok(sent?)
+    }
+
+    /// Fails if the transaction lacks a record or offsets that the application has sent.
+    fn check_complete(&self) -> Result<(), TransactionError> {
+        match (&self.failure, self.refused_record.get()) {
+            (Some(failure), _) => Err(failure.clone()),
+            (None, Some(error)) => Err(error.clone().into()),
+            (None, None) => Ok(()),
+        }
     }
 
     /// Fails if a further record would be useless.
