@@ -123,7 +123,7 @@ pub use consumer::{
 };
 pub use error::{ClientError, ConfigError};
 pub use metadata::{PartitionMetadata, TopicMetadata};
-pub use net::{BoxedIo, Connector, Io, TcpConnector, Token, TokenError};
+pub use net::{BoxedIo, Connector, Io, TcpConnector, Token, TokenError, check_credentials_to};
 pub use producer::{
     Acks, Delay, DelayedDelivery, DelayedRecord, Delivery, DeliveryError, OwnedHeader, OwnedRecord,
     Partitioner, PartitionerFn, Producer, ProducerConfig, ProducerInterceptor, ProducerRecord, Record,

@@ -185,3 +185,13 @@ fn a_deleted_user_keeps_no_token() {
     let tokens = at(&dev, "token list").run().ok().text();
     assert!(tokens.contains("user:billing") && !tokens.contains("user:ann"), "{tokens}");
 }
+
+#[test]
+fn a_mirror_sends_no_password_to_another_machine_without_tls() {
+    let dev = Dev::start();
+    let password = dev.data_dir().with_file_name("password");
+    std::fs::write(&password, "correct horse").unwrap();
+    let create = at(&dev, "mirror create m --from 0.0.0.0:1 --source-user ann --source-mechanism PLAIN");
+    let create = create.args(["--source-password-file", password.to_str().unwrap()]);
+    create.run().usage_error(&["without TLS", "--source-tls"]);
+}

@@ -14,7 +14,7 @@ use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
-use thalweg_client::{Admin, ClientError, proto};
+use thalweg_client::{Admin, ClientConfig, ClientError, check_credentials_to, proto};
 use thalweg_core::{ErrorCode, TopicId};
 
 /// More of a TLS file is not read. The broker refuses a file of this size.
@@ -66,7 +66,7 @@ async fn describe(admin: &Admin, name: &str) -> Result<proto::MirrorDescription,
 async fn create(global: &Global, admin: &Admin, args: CreateArgs, failback: bool) -> Result<(), CliError> {
     let request = proto::CreateMirrorRequest {
         name: args.name,
-        source: source(args.source).await?,
+        source: source(global, args.source).await?,
         settings: Some(settings(args.settings, proto::MirrorSettings::default())),
         failback,
     };
@@ -103,7 +103,7 @@ async fn create(global: &Global, admin: &Admin, args: CreateArgs, failback: bool
 async fn alter(global: &Global, admin: &Admin, args: AlterArgs) -> Result<(), CliError> {
     let before = describe(admin, &args.name).await?.settings.unwrap_or_default();
     let request = proto::AlterMirrorRequest {
-        source: source(args.source).await?,
+        source: source(global, args.source).await?,
         settings: Some(settings(args.settings, before.clone())).filter(|after| *after != before),
         paused: None,
         clear_warnings: args.clear_warnings,
@@ -163,7 +163,7 @@ async fn promote(global: &Global, admin: &Admin, args: PromoteArgs) -> Result<()
 }
 
 /// The source with the contents of its files. A broker never reads a file for a mirror.
-async fn source(args: SourceArgs) -> Result<Option<proto::MirrorSource>, CliError> {
+async fn source(global: &Global, args: SourceArgs) -> Result<Option<proto::MirrorSource>, CliError> {
     if args.from.is_empty() {
         return Ok(None);
     }
@@ -180,8 +180,26 @@ async fn source(args: SourceArgs) -> Result<Option<proto::MirrorSource>, CliErro
         source.password = password_of(file, "--source-password-file", Ask::Known(&user)).await?;
         source.sasl_mechanism = args.source_mechanism.unwrap_or_else(|| "SCRAM-SHA-512".to_owned());
         source.user = user;
+        check_plaintext_password(global, &source)?;
     }
     Ok(Some(source))
+}
+
+/// Refuses a source to which the brokers would send the password itself without TLS. SCRAM does not send it.
+fn check_plaintext_password(global: &Global, source: &proto::MirrorSource) -> Result<(), CliError> {
+    let has_tls = source.tls || !source.ca.is_empty() || !source.certificate.is_empty();
+    if has_tls || !source.sasl_mechanism.eq_ignore_ascii_case("PLAIN") {
+        return Ok(());
+    }
+    let config = ClientConfig::new(source.bootstrap.clone())
+        .allow_plaintext_credentials(global.allow_plaintext_credentials);
+    match source.bootstrap.iter().find(|address| check_credentials_to(&config, address).is_err()) {
+        Some(address) => {
+            Err(CliError::usage(format_args!("refusing to send a password to {address} without TLS"))
+                .with_hint("add --source-tls, or --allow-plaintext-credentials if you trust the network"))
+        }
+        None => Ok(()),
+    }
 }
 
 fn content(file: Option<&Path>) -> Result<Vec<u8>, CliError> {

@@ -9,5 +9,5 @@ mod token;
 pub(crate) use call::{AnyResponse, downcast};
 pub use channels::{BoxedIo, Connector, Io, TcpConnector};
 pub(crate) use channels::{BrokerChannel, Channels, Purpose};
-pub(crate) use plaintext::check_credentials_to;
+pub use plaintext::check_credentials_to;
 pub use token::{Token, TokenError};

@@ -4,7 +4,7 @@ use crate::{ClientConfig, ConfigError};
 use std::net::SocketAddr;
 
 /// Fails unless a token or password may be sent to `endpoint` (`host:port`).
-pub(crate) fn check_credentials_to(config: &ClientConfig, endpoint: &str) -> Result<(), ConfigError> {
+pub fn check_credentials_to(config: &ClientConfig, endpoint: &str) -> Result<(), ConfigError> {
     if config.tls.is_some() || config.allow_plaintext_credentials || is_loopback(endpoint) {
         return Ok(());
     }
