@@ -3,6 +3,7 @@
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::transaction::TransactionalRecords;
 use thalweg_proto::v1;
 use thalweg_transactions::{WatchedOffsets, WatchedRecords};
 
@@ -14,7 +15,8 @@ impl Operations {
         request: v1::ProduceRequest,
     ) -> CallFuture<'a, Answer<v1::ProduceResponse>> {
         Box::pin(async move {
-            let watched = WatchedRecords::of(caller, &request);
+            let watched =
+                TransactionalRecords::of(&request).and_then(|records| WatchedRecords::of(caller, records));
             let answer =
                 checked(caller, "produce", request, |request| self.logs.produce(caller, request)).await;
             if let Some(watched) = watched {

@@ -9,16 +9,13 @@ use futures_util::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
-use thalweg_cluster_logs::api::{DEFAULT_TIMEOUT, has_no_answer};
+use thalweg_cluster_logs::api::has_no_answer;
 use thalweg_cluster_logs::caller::{Caller, Source};
 use thalweg_cluster_logs::stream::MessageStream;
-use thalweg_cluster_logs::transaction::Transaction;
+use thalweg_cluster_logs::transaction::{Transaction, TransactionalRecords};
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::batch::BatchHeader;
 use thalweg_core::transaction::{TransactionWrite, WriteKind, WriteReport, WriteTarget};
-use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_proto::{ApiError, v1};
@@ -31,54 +28,19 @@ fn is_watched(caller: &Caller) -> bool {
     caller.source == Source::Client && !caller.checks_items
 }
 
-/// The transaction that a request names, if the caller may end it. Nobody else can spoil it.
-fn own_transaction(caller: &Caller, id: &str, producer_id: i64, producer_epoch: i32) -> Option<Transaction> {
-    let transaction = Transaction::named(id, producer_id, producer_epoch).ok()?;
-    caller.access.may(Operation::Write, Resource::transactional_id(id)).then_some(transaction)
+/// Whether the caller may end the transaction. Nobody else can spoil it.
+fn owns(caller: &Caller, transaction: &Transaction) -> bool {
+    caller.access.may(Operation::Write, Resource::transactional_id(transaction.id.as_str()))
 }
 
 /// Records of a transaction that are being written.
 #[derive(Debug)]
-pub struct WatchedRecords {
-    transaction: Transaction,
-    write: TransactionWrite,
-    /// How long the answer may wait for the report.
-    timeout: Duration,
-}
+pub struct WatchedRecords(TransactionalRecords);
 
 impl WatchedRecords {
-    /// `None` if the request belongs to no transaction of the caller, or needs no report.
-    pub fn of(caller: &Caller, request: &v1::ProduceRequest) -> Option<WatchedRecords> {
-        if request.transactional_id.is_empty() || !is_watched(caller) {
-            return None;
-        }
-        let (producer, count) = match &request.payload {
-            Some(Payload::RecordBatch(batch)) => match BatchHeader::parse(batch) {
-                Ok(header) => (producer_of(&header), i64::from(header.last_offset_delta) + 1),
-                Err(_) => (request.producer?, 1),
-            },
-            Some(Payload::Records(set)) => (request.producer?, i64::try_from(set.records.len()).ok()?),
-            None => (request.producer?, 0),
-        };
-        let transaction = own_transaction(
-            caller,
-            &request.transactional_id,
-            producer.producer_id,
-            producer.producer_epoch,
-        )?;
-        let kind = if request.delay.is_some() { WriteKind::Delayed } else { WriteKind::Records };
-        let target = WriteTarget::new(kind, "", &request.topic, request.partition.unwrap_or(-1));
-        let end = i64::from(producer.sequence.max(0)) + count;
-        let timeout = match request.timeout_ms {
-            0 => DEFAULT_TIMEOUT,
-            millis => Duration::from_millis(millis.into()),
-        };
-        // A request without records loses nothing.
-        (count > 0).then_some(WatchedRecords {
-            transaction,
-            write: TransactionWrite { target, end },
-            timeout,
-        })
+    /// `None` if the records belong to no transaction of the caller, or need no report.
+    pub fn of(caller: &Caller, records: TransactionalRecords) -> Option<WatchedRecords> {
+        (is_watched(caller) && owns(caller, &records.transaction)).then_some(WatchedRecords(records))
     }
 
     /// Reports the answer if necessary. Call this before the client gets it.
@@ -92,23 +54,16 @@ impl WatchedRecords {
             Ok(response) => response.results.iter().all(|result| result.error.is_none()),
             Err(error) => error.code == ErrorCode::DuplicateSequence,
         };
+        let TransactionalRecords { transaction, write, timeout } = self.0;
         let mut report = WriteReport::default();
         if !is_written {
-            report.refused.push(self.write);
-        } else if self.write.target.kind == WriteKind::Delayed {
-            report.accepted.push(self.write);
+            report.refused.push(write);
+        } else if write.target.kind == WriteKind::Delayed {
+            report.accepted.push(write);
         } else {
             return;
         }
-        reports::send(transactions, &caller.within(self.timeout), self.transaction, report).await;
-    }
-}
-
-fn producer_of(header: &BatchHeader) -> v1::ProducerSequence {
-    v1::ProducerSequence {
-        producer_id: header.producer_id.get(),
-        producer_epoch: header.producer_epoch.get().into(),
-        sequence: header.base_sequence.get(),
+        reports::send(transactions, &caller.within(timeout), transaction, report).await;
     }
 }
 
@@ -126,7 +81,9 @@ impl WatchedOffsets {
     pub fn of(caller: &Caller, request: &v1::AddOffsetsRequest) -> Option<WatchedOffsets> {
         let commit = request.commit.as_ref().filter(|_| is_watched(caller))?;
         let transaction =
-            own_transaction(caller, &request.transactional_id, request.producer_id, request.producer_epoch)?;
+            Transaction::named(&request.transactional_id, request.producer_id, request.producer_epoch)
+                .ok()
+                .filter(|named| owns(caller, named))?;
         let group =
             TransactionWrite { target: WriteTarget::new(WriteKind::Group, &commit.group_id, "", -1), end: 0 };
         let named =
@@ -205,7 +162,8 @@ impl WatchedStream {
     fn note(&self, request: &v1::ProduceStreamRequest) {
         let write = request.produce.as_ref();
         if request.commit.is_some() || !write.is_some_and(has_no_answer) {
-            self.open.lock().push_back(write.and_then(|write| WatchedRecords::of(&self.caller, write)));
+            let records = write.and_then(TransactionalRecords::of);
+            self.open.lock().push_back(records.and_then(|records| WatchedRecords::of(&self.caller, records)));
         }
     }
 

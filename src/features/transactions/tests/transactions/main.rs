@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_cluster_logs::hooks::{JoinMode, TransactionHook, WriteHooks};
 use thalweg_cluster_logs::testing::{MemoryBroker, client, client_denied, no_hooks, transactional_batch};
 use thalweg_cluster_logs::transaction::Transaction;
+use thalweg_cluster_logs::transaction::TransactionalRecords;
 use thalweg_coordination::testing::from_fn;
 use thalweg_coordination::unexpected_reply;
 use thalweg_core::access::{Operation, Principal, Resource};
@@ -174,8 +175,13 @@ fn only_a_caller_that_may_use_the_transactional_id_can_spoil_its_transaction() {
         transactional_id: TRANSACTIONAL_ID.into(),
         ..Default::default()
     };
-    let is_reported =
-        |denied| WatchedRecords::of(&client_denied(Operation::Write, denied), &request).is_some();
+    let is_reported = |denied| {
+        WatchedRecords::of(
+            &client_denied(Operation::Write, denied),
+            TransactionalRecords::of(&request).unwrap(),
+        )
+        .is_some()
+    };
     assert!(is_reported(Resource::topic(TOPIC)));
     assert!(!is_reported(Resource::transactional_id(TRANSACTIONAL_ID)));
 }
