@@ -87,8 +87,11 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
 
 /// Fails if the topic has delayed records. They are acknowledged, but no reader gets them before they are due.
 async fn refuse_delayed_records(source: &Client, topic: &str) -> Result<(), CliError> {
-    let delays = source.admin().describe_delays(Some(topic)).await;
-    let count: u64 = delays.map_err(|error| refused(error, Some(topic)))?.iter().map(|one| one.records).sum();
+    // Without the controllers, a broker cannot tell that a cluster has never had delayed records.
+    let admin = source.admin();
+    let delays =
+        change(&admin, admin.describe_delays(Some(topic)), |error| refused(error, Some(topic))).await?;
+    let count: u64 = delays.iter().map(|one| one.records).sum();
     if count == 0 {
         return Ok(());
     }
