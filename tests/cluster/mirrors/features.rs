@@ -1,7 +1,9 @@
-//! Mirrors together with backups, message ids and an earlier release.
+//! Mirrors together with backups, message ids and a source that cannot be fenced.
 
 use super::{Site, await_copy, await_text, numbers, read};
-use crate::harness::{Api, Cluster, Commands, Setup, Store, free_ports, from_workspace};
+use crate::harness::{Api, Cluster, Commands, Setup, Store, free_ports};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 #[test]
 #[ignore = "slow"]
@@ -38,19 +40,45 @@ fn a_message_id_of_the_source_is_a_duplicate_after_a_switchover() {
     }
 }
 
-/// Like Kafka, that release cannot be fenced.
+/// Forwards a connection to Kafka's port, and misspells the setting that fences a topic in each request. So the
+/// server seems to lack it, as Kafka does.
+async fn forward_without_fence(client: TcpStream, server: String) -> std::io::Result<()> {
+    const SETTING: &[u8] = b"mirror.replaced.by";
+    let (mut requests, mut to_client) = client.into_split();
+    let (mut responses, mut to_server) = TcpStream::connect(server).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut responses, &mut to_client).await });
+    loop {
+        let length = requests.read_u32().await?;
+        let mut frame = vec![0; length as usize];
+        requests.read_exact(&mut frame).await?;
+        if let Some(at) = frame.windows(SETTING.len()).position(|bytes| bytes == SETTING) {
+            frame[at] = b'x';
+        }
+        to_server.write_all(&[&length.to_be_bytes(), &frame[..]].concat()).await?;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a released version with Kafka's protocol in THALWEG_OLD_BINARY"]
-async fn an_earlier_release_is_promoted_only_when_it_takes_no_writes() {
-    let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
-    let kafka = format!("127.0.0.1:{}", free_ports(1)[0]);
+#[ignore = "slow"]
+async fn a_source_without_a_fence_is_promoted_only_when_it_takes_no_writes() {
+    let listen = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let kafka = proxy.local_addr().unwrap().to_string();
+    let variables = vec![
+        ("THALWEG_KAFKA_LISTEN".to_owned(), listen.clone()),
+        ("THALWEG_KAFKA_ADVERTISE".to_owned(), kafka.clone()),
+    ];
+    tokio::spawn(async move {
+        while let Ok((client, _)) = proxy.accept().await {
+            tokio::spawn(forward_without_fence(client, listen.clone()));
+        }
+    });
     let source = Cluster::start_with(Setup {
         controllers: 1,
         brokers: 1,
         coordinators: 1,
         controller_flags: vec!["--offsets-topic-partitions=2", "--offsets-topic-replication-factor=1"],
-        variables: vec![("THALWEG_KAFKA_LISTEN".to_owned(), kafka.clone())],
-        program: Some(from_workspace(old.as_ref()).canonicalize().expect("THALWEG_OLD_BINARY is a file")),
+        variables,
         ..Setup::default()
     });
     source.ok("topic create t --partitions 1");

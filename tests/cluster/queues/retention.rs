@@ -152,7 +152,8 @@ fn no_replica_deletes_jobs_while_the_coordinator_is_down() {
 #[test]
 #[ignore = "slow"]
 fn jobs_stay_if_their_topic_is_restored_before_the_queues_after_a_loss_of_the_controllers() {
-    let setup = Setup { controllers: 1, brokers: 1, coordinators: 1, ..Setup::default() };
+    let controller_flags = vec!["--offsets-topic-partitions=2", "--offsets-topic-replication-factor=1"];
+    let setup = Setup { controllers: 1, brokers: 1, coordinators: 1, controller_flags, ..Setup::default() };
     let mut cluster = Cluster::start_with(setup);
     cluster.create_topic("jobs", 1, &["retention.ms=1"]);
     cluster.cli(&["queue", "configure", "q", "--topic", "jobs"]).run().ok();

@@ -116,7 +116,7 @@ fn a_leader_whose_files_are_deleted_while_it_runs_stops_and_gets_them_back() {
 #[ignore = "slow"]
 fn records_missing_on_a_restored_leader_are_kept_by_others() {
     let mut cluster = Cluster::start();
-    cluster.cli(&["topic", "create", TOPIC, "--replication-factor", "3"]).run().ok();
+    cluster.cli(&["topic", "create", TOPIC, "--config", "min.insync.replicas=1"]).run().ok();
     cluster.await_in_sync(TOPIC);
     produce(&cluster, 0, RECORDS / 2);
     // Copy the folder while the broker runs, so that nothing marks the copy as older.
@@ -172,7 +172,11 @@ fn stored(folder: &Path, topic: &str, partition: i32) -> Option<Vec<u8>> {
 /// Creates a topic whose ISR can shrink to one replica, because `min.insync.replicas` is 1.
 fn create_two_partitions(cluster: &Cluster, topic: &str) {
     let create = ["topic", "create", topic, "--partitions", "2", "--replication-factor", "3"];
-    cluster.cli(&create).args(["--config", "segment.bytes=1048576"]).run().ok();
+    cluster
+        .cli(&create)
+        .args(["--config", "segment.bytes=1048576", "--config", "min.insync.replicas=1"])
+        .run()
+        .ok();
     cluster.await_in_sync(topic);
 }
 

@@ -1,7 +1,7 @@
 //! Each kind of reader: how much it downloads, and what it learns while the store fails.
 
 use super::*;
-use crate::harness::{Dev, StoreFault, StoreProxy, StoreRequest, fetch_request};
+use crate::harness::{Dev, StoreFault, StoreProxy, StoreRequest, fetch_request, with_item_results};
 use crate::http::Web;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -103,7 +103,16 @@ impl Fixture {
                 backwards,
                 ..Default::default()
             };
-            for result in self.api.consumer.clone().search(request).await.unwrap().into_inner().results {
+            for result in self
+                .api
+                .consumer
+                .clone()
+                .search(with_item_results(request))
+                .await
+                .unwrap()
+                .into_inner()
+                .results
+            {
                 if let Some(error) = &result.error {
                     return Err(ApiError::from_proto(error).code);
                 }

@@ -187,7 +187,7 @@ async fn each_error_has_its_code() {
         refused(call!(cluster, describe_groups, describe(&["none"]))),
         (E::UnknownGroup, "group_id".into())
     );
-    let both = call!(cluster, describe_groups, describe(&["none", "g"])).unwrap().groups;
+    let both = call!(cluster, describe_groups, with_item_results(describe(&["none", "g"]))).unwrap().groups;
     assert_eq!(both[0].error.as_ref().unwrap().code(), v1::ErrorCode::UnknownGroup);
     assert_eq!(both[1].group.as_ref().unwrap().members.len(), 3);
     assert_eq!(refused(call!(cluster, describe_groups, describe(&[]))).1, "group_ids");

@@ -138,7 +138,9 @@ impl Cluster {
 
     pub async fn end_offset(&self, topic: &str, partition: i32) -> i64 {
         let wanted = v1::ListOffsetsPartition { topic: topic.into(), partition, ..Default::default() };
-        let request = v1::ListOffsetsRequest { partitions: vec![wanted], ..Default::default() };
+        let isolation_level = v1::IsolationLevel::ReadUncommitted.into();
+        let request =
+            v1::ListOffsetsRequest { partitions: vec![wanted], isolation_level, ..Default::default() };
         self.consumer().list_offsets(request).await.unwrap().into_inner().results[0].offset
     }
 }

@@ -117,9 +117,28 @@ fn leaderships_follow_the_brokers_that_live() {
     assert_eq!(cluster.state("a", 1), "2 [2 3] 0/1");
     assert_eq!(cluster.state("a", 2), "3 [3 2] 0/1");
     cluster.fence(2);
-    assert_eq!(cluster.state("a", 0), "3 [3] 2/2");
+    assert_eq!(
+        cluster.state("a", 0),
+        "3 [3] 2 2/2",
+        "one replica alone commits nothing, so 2 stays eligible"
+    );
     cluster.fence(3);
-    assert_eq!(cluster.state("a", 0), "-1 [3] 3/3");
+    assert_eq!(cluster.state("a", 0), "-1 [3] 2 3/3");
+    // Broker 1 may lack committed records.
+    cluster.unfence(1);
+    assert_eq!(cluster.state("a", 0), "-1 [3] 2 3/3");
+    cluster.unfence(2);
+    assert_eq!(cluster.state("a", 0), "2 [2] 3 4/4");
+}
+
+#[test]
+fn below_its_level_the_default_of_in_sync_replicas_makes_no_replica_eligible() {
+    let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
+    cluster.image.feature_level = crate::metadata::features::MIN_INSYNC_LEVEL - 1;
+    cluster.run(create("a", explicit(&[&[1, 2, 3]]))).unwrap();
+    for id in [1, 2, 3] {
+        cluster.fence(id);
+    }
     // Only the last member of the ISR may lead the partition again.
     cluster.unfence(1);
     cluster.unfence(2);
@@ -218,7 +237,7 @@ fn an_isr_change_is_refused_unless_everything_is_current() {
     let old_two = cluster.broker(2);
     cluster.start(2, 2);
     cluster.fence(3);
-    assert_eq!(cluster.state("a", 0), "1 [1] 0/2");
+    assert_eq!(cluster.state("a", 0), "1 [1] 3 0/2");
     let good = change(&cluster, 1, (0, 2), &[1, 2]);
     let one = cluster.broker(1);
     let stale = BrokerRef { epoch: BrokerEpoch(1), ..one };
