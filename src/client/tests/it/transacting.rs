@@ -79,10 +79,10 @@ async fn an_empty_transaction_needs_no_call() {
     producer.begin().await.unwrap().commit().await.unwrap();
     producer.begin().await.unwrap().abort().await.unwrap();
     drop(producer.begin().await.unwrap());
-    // A record that the producer refuses leaves the transaction empty.
+    // A record that the producer refuses prevents the commit, and leaves nothing to abort.
     let mut transaction = producer.begin().await.unwrap();
     transaction.send(record("a").partition(PartitionId(7))).await.unwrap_err();
-    transaction.commit().await.unwrap();
+    assert!(matches!(transaction.commit().await, Err(TransactionError::Send(_))));
     drop(transaction);
     let mut transaction = producer.begin().await.unwrap();
     assert_eq!(cluster.lock().transactions.end_calls, 0);
